@@ -258,7 +258,7 @@ func clipAndCopy(s string, limit int) string { return strings.Clone(clipText(s, 
 // limits.
 func outcomeOf(c *pb.Outcome) *pb.Outcome {
 	hasText := c.GetSignal() != "" || c.GetMessage() != "" || c.GetOutput() != ""
-	isPlain := c.GetExitCode() == 0 && !hasText && !c.GetLackedGitObject()
+	isPlain := c.GetExitCode() == 0 && !hasText && !c.GetLackedGitObject() && !hasFactsOfCIRun(c)
 	if c.GetKind() == successOutcome.Kind && isPlain {
 		return successOutcome
 	}
@@ -270,7 +270,8 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
 		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(), LackedGitObject: c.GetLackedGitObject(),
-		ServerWait: copyServerWait(c.GetServerWait()),
+		ServerWait:     copyServerWait(c.GetServerWait()),
+		ChangedSources: copyChangedSources(c.GetChangedSources()), UnchangedCaches: copyUnchangedCaches(c.GetUnchangedCaches()),
 	}
 }
 

@@ -59,6 +59,11 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		o = proto.CloneOf(o)
 		o.ServerWait.IsPublic = false
 	}
+	if s.level < CIRunLevel && hasFactsOfCIRun(o) {
+		o = proto.CloneOf(o)
+		o.ChangedSources = nil
+		o.UnchangedCaches = nil
+	}
 	if s.level >= UsageLevel {
 		return o
 	}

@@ -107,6 +107,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 		task.Facts.Output = keepLongOutput(outcome.Output, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
 	}
 	task.Facts.HasLackedGitObject = task.Files.Workspace().HasLackedGitObject()
+	task.Facts.UnchangedCaches = task.Files.Caches().ListUnchanged()
 	if why := log.Cut(); why != nil {
 		w.metrics.cut.Inc()
 		w.log.Warn("job log cut off; the job itself was not affected", "lease", a.lease, "job", task.Job, "why", why)

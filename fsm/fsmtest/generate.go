@@ -334,6 +334,10 @@ func (g *Generator) reportOn(id fsm.LeaseID, j *fsm.Job) *pb.Command {
 	if finish.Outcome.Kind == pb.OutcomeKind_OUTCOME_EVICTED && finish.Outcome.ExitCode == 0 {
 		finish.Outcome.ServerWait = &pb.ServerWait{Subject: uint64(id), LimitMs: 60_000, HasWorked: true}
 	}
+	if finish.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && id%4 == 0 {
+		finish.Outcome.ChangedSources = &pb.ChangedSources{Files: []*pb.ChangedSource{{Name: []byte("generated")}}, Unlisted: 1}
+		finish.Outcome.UnchangedCaches = []string{"build"}
+	}
 	if g.oneIn(3) {
 		finish.Outcome.MachineFault = pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK
 	}

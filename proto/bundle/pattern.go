@@ -183,6 +183,16 @@ func Filter(entries []Entry, patterns []string) (selected []Entry, unmatched []s
 	return selected, listUnmatched(set.include), nil
 }
 
+// Selects reports whether the patterns of a job's artifacts select a name. Invalid patterns select nothing.
+func Selects(patterns []string, name string) bool {
+	set, err := parsePatterns(patterns)
+	if err != nil || len(set.include) == 0 {
+		return false
+	}
+	isSelected, _ := set.classify(name)
+	return isSelected
+}
+
 // markEntries returns for each entry whether the patterns select it or something below it. Without an including
 // pattern, everything that is not excluded is selected.
 func markEntries(entries []Entry, patterns []string) (marks []bool, set *patternSet, err error) {

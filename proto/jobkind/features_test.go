@@ -29,7 +29,7 @@ var firstFields = map[protoreflect.Name]string{
 	// These came with JobSpec.terminal, whose feature covers them.
 	"Terminal": "term size", "WindowSize": "rows columns",
 
-	"CIRun": "variables", // came with JobSpec.ci_run, whose feature covers it
+	"CIRun": "variables checks_sources", // came with JobSpec.ci_run, whose feature covers them
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.

@@ -1068,7 +1068,9 @@ type CIRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The CI system's variables that name the run's repository, commit, ref, base and event, sorted by name. The
 	// command's own variables override them.
-	Variables     []*EnvVar `protobuf:"bytes,1,rep,name=variables,proto3" json:"variables,omitempty"`
+	Variables []*EnvVar `protobuf:"bytes,1,rep,name=variables,proto3" json:"variables,omitempty"`
+	// The client wants Outcome.changed_sources.
+	ChecksSources bool `protobuf:"varint,2,opt,name=checks_sources,json=checksSources,proto3" json:"checks_sources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1108,6 +1110,13 @@ func (x *CIRun) GetVariables() []*EnvVar {
 		return x.Variables
 	}
 	return nil
+}
+
+func (x *CIRun) GetChecksSources() bool {
+	if x != nil {
+		return x.ChecksSources
+	}
+	return false
 }
 
 // Terminal describes the client's terminal.
@@ -2600,6 +2609,11 @@ type Outcome struct {
 	MachineFault    MachineFault `protobuf:"varint,11,opt,name=machine_fault,json=machineFault,proto3,enum=weir.v1.MachineFault" json:"machine_fault,omitempty"` // set if the worker's machine explains the failure; from level 17
 	LackedGitObject bool         `protobuf:"varint,12,opt,name=lacked_git_object,json=lackedGitObject,proto3" json:"lacked_git_object,omitempty"`                // git in the job has asked for an object that was not uploaded; from level 18
 	ServerWait      *ServerWait  `protobuf:"bytes,13,opt,name=server_wait,json=serverWait,proto3" json:"server_wait,omitempty"`                                  // with EVICTED: the job has left for a free worker while it waited for a server; from level 20
+	// After a success with CIRun.checks_sources: the uploaded files that the job has changed. Absent: none. From level 22.
+	ChangedSources *ChangedSources `protobuf:"bytes,14,opt,name=changed_sources,json=changedSources,proto3" json:"changed_sources,omitempty"`
+	// With JobSpec.ci_run: the entries of JobSpec.caches that lie in the checkout, and that the job's command is
+	// known never to have changed, in this job or an earlier one. From level 22.
+	UnchangedCaches []string `protobuf:"bytes,15,rep,name=unchanged_caches,json=unchangedCaches,proto3" json:"unchanged_caches,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2725,6 +2739,150 @@ func (x *Outcome) GetServerWait() *ServerWait {
 	return nil
 }
 
+func (x *Outcome) GetChangedSources() *ChangedSources {
+	if x != nil {
+		return x.ChangedSources
+	}
+	return nil
+}
+
+func (x *Outcome) GetUnchangedCaches() []string {
+	if x != nil {
+		return x.UnchangedCaches
+	}
+	return nil
+}
+
+// ChangedSources lists the uploaded files and links whose content a job has changed, or that it has deleted. It
+// compares with what the job got, after its inputs. Times and modes do not count.
+type ChangedSources struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Files         []*ChangedSource       `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`        // the first ones
+	Unlisted      uint32                 `protobuf:"varint,2,opt,name=unlisted,proto3" json:"unlisted,omitempty"` // how many more there are
+	Digest        []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`      // with unlisted: of all uploaded names after the job; see layers.DigestContents
+	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`        // why the worker could not compare the files
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedSources) Reset() {
+	*x = ChangedSources{}
+	mi := &file_weir_v1_job_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedSources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedSources) ProtoMessage() {}
+
+func (x *ChangedSources) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedSources.ProtoReflect.Descriptor instead.
+func (*ChangedSources) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ChangedSources) GetFiles() []*ChangedSource {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *ChangedSources) GetUnlisted() uint32 {
+	if x != nil {
+		return x.Unlisted
+	}
+	return 0
+}
+
+func (x *ChangedSources) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *ChangedSources) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ChangedSource struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"` // of the new content, or of a link's target; empty: no file or link has the name any more
+	IsLink        bool                   `protobuf:"varint,3,opt,name=is_link,json=isLink,proto3" json:"is_link,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedSource) Reset() {
+	*x = ChangedSource{}
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedSource) ProtoMessage() {}
+
+func (x *ChangedSource) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedSource.ProtoReflect.Descriptor instead.
+func (*ChangedSource) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ChangedSource) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *ChangedSource) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *ChangedSource) GetIsLink() bool {
+	if x != nil {
+		return x.IsLink
+	}
+	return false
+}
+
 // ServerWait says how patiently a job has waited for a git server or a registry. Its next worker is
 // at least as patient.
 type ServerWait struct {
@@ -2739,7 +2897,7 @@ type ServerWait struct {
 
 func (x *ServerWait) Reset() {
 	*x = ServerWait{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2909,7 @@ func (x *ServerWait) String() string {
 func (*ServerWait) ProtoMessage() {}
 
 func (x *ServerWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2922,7 @@ func (x *ServerWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerWait.ProtoReflect.Descriptor instead.
 func (*ServerWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServerWait) GetSubject() uint64 {
@@ -2806,7 +2964,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2976,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2989,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -2859,7 +3017,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +3029,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +3042,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Phase) GetName() string {
@@ -2929,7 +3087,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3099,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3112,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -3067,7 +3225,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3237,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3250,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -3125,7 +3283,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3295,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3308,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -3233,7 +3391,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3403,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3416,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3469,7 +3627,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3639,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3652,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3549,7 +3707,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3719,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3732,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Pool) GetName() string {
@@ -3767,7 +3925,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3937,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3950,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -4016,7 +4174,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4186,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4199,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -4103,7 +4261,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4273,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4286,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Worker) GetPool() string {
@@ -4353,7 +4511,7 @@ type WorkerDeliveries struct {
 
 func (x *WorkerDeliveries) Reset() {
 	*x = WorkerDeliveries{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4523,7 @@ func (x *WorkerDeliveries) String() string {
 func (*WorkerDeliveries) ProtoMessage() {}
 
 func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4536,7 @@ func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeliveries.ProtoReflect.Descriptor instead.
 func (*WorkerDeliveries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerDeliveries) GetArtifacts() uint32 {
@@ -4412,7 +4570,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4424,7 +4582,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4437,7 +4595,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4459,7 +4617,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4629,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4642,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4521,7 +4679,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4691,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4704,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4581,7 +4739,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4751,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4764,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4633,7 +4791,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4803,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4816,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4679,7 +4837,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +4849,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +4862,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4732,7 +4890,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4902,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4915,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4785,7 +4943,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4797,7 +4955,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4810,7 +4968,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4846,7 +5004,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4858,7 +5016,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4871,7 +5029,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Client) GetName() string {
@@ -4962,7 +5120,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5132,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5145,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -5019,7 +5177,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5189,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5202,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -5094,7 +5252,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5264,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5277,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -5152,7 +5310,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5322,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5335,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Capability) GetId() string {
@@ -5282,9 +5440,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCaches\x12\x1a\n" +
 	"\bplatform\x186 \x01(\tR\bplatform\x12%\n" +
 	"\x06ci_run\x187 \x01(\v2\x0e.weir.v1.CIRunR\x05ciRunB\x06\n" +
-	"\x04kind\"6\n" +
+	"\x04kind\"]\n" +
 	"\x05CIRun\x12-\n" +
-	"\tvariables\x18\x01 \x03(\v2\x0f.weir.v1.EnvVarR\tvariables\"G\n" +
+	"\tvariables\x18\x01 \x03(\v2\x0f.weir.v1.EnvVarR\tvariables\x12%\n" +
+	"\x0echecks_sources\x18\x02 \x01(\bR\rchecksSources\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
 	"\x04size\x18\x02 \x01(\v2\x13.weir.v1.WindowSizeR\x04size\":\n" +
@@ -5410,7 +5569,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xba\x04\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xa7\x05\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -5427,8 +5586,19 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rmachine_fault\x18\v \x01(\x0e2\x15.weir.v1.MachineFaultR\fmachineFault\x12*\n" +
 	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObject\x124\n" +
 	"\vserver_wait\x18\r \x01(\v2\x13.weir.v1.ServerWaitR\n" +
-	"serverWaitB\x13\n" +
-	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"}\n" +
+	"serverWait\x12@\n" +
+	"\x0fchanged_sources\x18\x0e \x01(\v2\x17.weir.v1.ChangedSourcesR\x0echangedSources\x12)\n" +
+	"\x10unchanged_caches\x18\x0f \x03(\tR\x0funchangedCachesB\x13\n" +
+	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"\x88\x01\n" +
+	"\x0eChangedSources\x12,\n" +
+	"\x05files\x18\x01 \x03(\v2\x16.weir.v1.ChangedSourceR\x05files\x12\x1a\n" +
+	"\bunlisted\x18\x02 \x01(\rR\bunlisted\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"T\n" +
+	"\rChangedSource\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x17\n" +
+	"\ais_link\x18\x03 \x01(\bR\x06isLink\"}\n" +
 	"\n" +
 	"ServerWait\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\x06R\asubject\x12\x19\n" +
@@ -5774,7 +5944,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),            // 0: weir.v1.JobState
 	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
@@ -5809,34 +5979,36 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Label)(nil),            // 30: weir.v1.Label
 	(*GitContext)(nil),       // 31: weir.v1.GitContext
 	(*Outcome)(nil),          // 32: weir.v1.Outcome
-	(*ServerWait)(nil),       // 33: weir.v1.ServerWait
-	(*Usage)(nil),            // 34: weir.v1.Usage
-	(*Phase)(nil),            // 35: weir.v1.Phase
-	(*Attempt)(nil),          // 36: weir.v1.Attempt
-	(*Reservation)(nil),      // 37: weir.v1.Reservation
-	(*LogInfo)(nil),          // 38: weir.v1.LogInfo
-	(*Job)(nil),              // 39: weir.v1.Job
-	(*FirstError)(nil),       // 40: weir.v1.FirstError
-	(*Pool)(nil),             // 41: weir.v1.Pool
-	(*PoolConfig)(nil),       // 42: weir.v1.PoolConfig
-	(*Pause)(nil),            // 43: weir.v1.Pause
-	(*Worker)(nil),           // 44: weir.v1.Worker
-	(*WorkerDeliveries)(nil), // 45: weir.v1.WorkerDeliveries
-	(*WorkerDeath)(nil),      // 46: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),      // 47: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),    // 48: weir.v1.FailureStreak
-	(*WorkerResources)(nil),  // 49: weir.v1.WorkerResources
-	(*ClientIsolation)(nil),  // 50: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),   // 51: weir.v1.MissingFeature
-	(*Disk)(nil),             // 52: weir.v1.Disk
-	(*Revision)(nil),         // 53: weir.v1.Revision
-	(*Client)(nil),           // 54: weir.v1.Client
-	(*SharedJobs)(nil),       // 55: weir.v1.SharedJobs
-	(*ClientInPool)(nil),     // 56: weir.v1.ClientInPool
-	(*PrunedHint)(nil),       // 57: weir.v1.PrunedHint
-	(*Capability)(nil),       // 58: weir.v1.Capability
-	(*Artifacts)(nil),        // 59: weir.v1.Artifacts
-	(CacheSharing)(0),        // 60: weir.v1.CacheSharing
+	(*ChangedSources)(nil),   // 33: weir.v1.ChangedSources
+	(*ChangedSource)(nil),    // 34: weir.v1.ChangedSource
+	(*ServerWait)(nil),       // 35: weir.v1.ServerWait
+	(*Usage)(nil),            // 36: weir.v1.Usage
+	(*Phase)(nil),            // 37: weir.v1.Phase
+	(*Attempt)(nil),          // 38: weir.v1.Attempt
+	(*Reservation)(nil),      // 39: weir.v1.Reservation
+	(*LogInfo)(nil),          // 40: weir.v1.LogInfo
+	(*Job)(nil),              // 41: weir.v1.Job
+	(*FirstError)(nil),       // 42: weir.v1.FirstError
+	(*Pool)(nil),             // 43: weir.v1.Pool
+	(*PoolConfig)(nil),       // 44: weir.v1.PoolConfig
+	(*Pause)(nil),            // 45: weir.v1.Pause
+	(*Worker)(nil),           // 46: weir.v1.Worker
+	(*WorkerDeliveries)(nil), // 47: weir.v1.WorkerDeliveries
+	(*WorkerDeath)(nil),      // 48: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),      // 49: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),    // 50: weir.v1.FailureStreak
+	(*WorkerResources)(nil),  // 51: weir.v1.WorkerResources
+	(*ClientIsolation)(nil),  // 52: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),   // 53: weir.v1.MissingFeature
+	(*Disk)(nil),             // 54: weir.v1.Disk
+	(*Revision)(nil),         // 55: weir.v1.Revision
+	(*Client)(nil),           // 56: weir.v1.Client
+	(*SharedJobs)(nil),       // 57: weir.v1.SharedJobs
+	(*ClientInPool)(nil),     // 58: weir.v1.ClientInPool
+	(*PrunedHint)(nil),       // 59: weir.v1.PrunedHint
+	(*Capability)(nil),       // 60: weir.v1.Capability
+	(*Artifacts)(nil),        // 61: weir.v1.Artifacts
+	(CacheSharing)(0),        // 62: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	24, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -5864,58 +6036,60 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	29, // 22: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	30, // 23: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
 	1,  // 24: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	35, // 25: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	34, // 26: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	37, // 25: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	36, // 26: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
 	4,  // 27: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
 	2,  // 28: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
 	3,  // 29: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	33, // 30: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
-	32, // 31: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	38, // 32: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	37, // 33: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	32, // 34: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	5,  // 35: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
-	10, // 36: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 37: weir.v1.Job.state:type_name -> weir.v1.JobState
-	32, // 38: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	36, // 39: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	22, // 40: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	59, // 41: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	18, // 42: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	20, // 43: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	8,  // 44: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	40, // 45: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	42, // 46: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	43, // 47: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	42, // 48: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	7,  // 49: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	7,  // 50: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	60, // 51: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	7,  // 52: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	6,  // 53: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	7,  // 54: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	7,  // 55: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	30, // 56: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	43, // 57: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	53, // 58: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	52, // 59: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	51, // 60: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	50, // 61: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	49, // 62: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	48, // 63: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	47, // 64: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	46, // 65: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	45, // 66: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
-	21, // 67: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	56, // 68: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	55, // 69: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	8,  // 70: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	9,  // 71: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	72, // [72:72] is the sub-list for method output_type
-	72, // [72:72] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	35, // 30: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	33, // 31: weir.v1.Outcome.changed_sources:type_name -> weir.v1.ChangedSources
+	34, // 32: weir.v1.ChangedSources.files:type_name -> weir.v1.ChangedSource
+	32, // 33: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	40, // 34: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	39, // 35: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	32, // 36: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	5,  // 37: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
+	10, // 38: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 39: weir.v1.Job.state:type_name -> weir.v1.JobState
+	32, // 40: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	38, // 41: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	22, // 42: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	61, // 43: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	18, // 44: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	20, // 45: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	8,  // 46: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	42, // 47: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	44, // 48: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	45, // 49: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	44, // 50: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	7,  // 51: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	7,  // 52: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	62, // 53: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	7,  // 54: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	6,  // 55: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	7,  // 56: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	7,  // 57: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	30, // 58: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	45, // 59: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	55, // 60: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	54, // 61: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	53, // 62: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	52, // 63: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	51, // 64: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	50, // 65: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	49, // 66: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	48, // 67: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	47, // 68: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
+	21, // 69: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	58, // 70: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	57, // 71: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 72: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 73: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5942,7 +6116,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   49,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -202,3 +202,12 @@ func checkCacheDir(name string, inContainer bool) error {
 
 // isWithin reports whether a clean path is dir or lies in it.
 func isWithin(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
+
+// FindCacheInCheckout returns where an entry of JobSpec.caches lies in the checkout of a command. ok is false for
+// a cache in the home, or elsewhere in a container.
+func FindCacheInCheckout(command *pb.CommandJob, cache string) (dir string, ok bool) {
+	if path.IsAbs(cache) {
+		return strings.CutPrefix(path.Clean(cache), containerCheckout+"/")
+	}
+	return path.Join(command.GetDir(), cache), !strings.HasPrefix(cache+"/", "~/")
+}

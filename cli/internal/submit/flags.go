@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
+	"github.com/weirbuild/weir/cli/internal/submit/cistep"
 	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
@@ -66,7 +67,8 @@ type Options struct {
 	live      treesync.LiveOptions
 	job       string
 
-	replacesJob bool // the build is being submitted again, because the cluster lost a part of the first job's upload
+	steps       *cistep.History // the steps of this CI job that have caches in the checkout; may be nil
+	replacesJob bool            // the build is being submitted again, because the cluster lost a part of the first job's upload
 }
 
 // FlagUses is the set of places where a job flag may be given.
@@ -232,6 +234,10 @@ func (o *Options) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
 	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false,
 		"leave your working tree as it is, whatever the command changes")
+	if t.wanted&inAttached == 0 {
+		t.declare(InRun).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false,
+			"with --ci: let the step pass although the command has changed tracked files, which do not come back")
+	}
 	t.declare(InRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
 		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")

@@ -166,6 +166,9 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	if spec.Git != nil {
 		spec.Git.CredentialsSecret = ""
 	}
+	if spec.CiRun != nil {
+		spec.CiRun.ChecksSources = false
+	}
 	spec.Artifacts = nil
 	spec.RequireArtifacts = false
 	spec.RetryExitCodes = nil

@@ -261,6 +261,9 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 		return err
 	}
 	defer cl.Close()
+	if err := o.checkEarlierSteps(c.Context(), cl, req.Spec); err != nil {
+		return err
+	}
 	return o.uploadAndSubmit(c.Context(), e, cl, req, secrets)
 }
 
@@ -299,6 +302,10 @@ func (o *Options) submitAndFollow(
 		return err
 	}
 
+	if err := o.steps.RecordJob(reply.Job); err != nil {
+		e.WarnOnRunPage(fmt.Sprintf("later steps cannot tell that this one uses a cache in the checkout: %v", err))
+	}
+
 	// Tell the user, and the CI system, which job this is.
 	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
 		cistep.NoteOldResult(ctx, e, cl, reply.Job)
@@ -334,6 +341,9 @@ func (o *Options) submitAndFollow(
 	jobview.AdviseShell(e, req.Spec, job)
 	o.files.ExplainFailedStart(ctx, e, job)
 	err = o.files.DownloadResult(ctx, e, cl, job, err)
+	if err == nil {
+		err = o.files.CheckChangedSources(ctx, e, req.Spec, job)
+	}
 	e.CI.FinishJob(err)
 	jobview.SetDigestOutput(e, req.Spec, job)
 	if e.CI != nil && job.GetOutcome().GetLackedGitObject() {

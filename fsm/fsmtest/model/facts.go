@@ -67,6 +67,10 @@ func (m *Model) readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
 	if m.level < fsm.MoveLevel {
 		out.ServerWait = nil
 	}
+	if m.level < fsm.CIRunLevel {
+		out.ChangedSources = nil
+		out.UnchangedCaches = nil
+	}
 	if c.Facts == nil {
 		out.Command = 0
 		out.MachineFault = 0

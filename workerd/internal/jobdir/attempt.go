@@ -48,7 +48,7 @@ type Attempt struct {
 	hasStarted   bool
 	graceEnd     atomic.Pointer[time.Time] // when the grace period ends; nil: nobody has asked the program to stop
 
-	hasCheckedHistory bool // ReportExit has been called
+	hasCheckedExit bool // ReportExit has been called
 
 	shared           *sharedDir
 	hasReportedStart bool
@@ -57,6 +57,7 @@ type Attempt struct {
 
 	sources     filetimes.Sources // the files whose times weir sets
 	indexes     []gitIndex        // the checkout's git indexes, until dateSources has updated them
+	addedFiles  []string          // see addChangedSources
 	newestInput int64             // the latest time of the inputs that keep their own times
 }
 
@@ -122,6 +123,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 			foreign.HasFailed = hasFailed
 		}
 		t.Files.Workspace().WarnOfMissingGitObject(attempt.tree, out)
+		attempt.listAddedFiles(out)
 		// Collect artifacts before closing the caches, since they may be inside a cache.
 		t.CollectArtifacts(attempt.tree)
 	}

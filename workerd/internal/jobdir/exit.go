@@ -7,13 +7,14 @@ import (
 )
 
 // ReportExit passes the outcome of the job's command to the task's ReportExit, and returns the outcome that counts.
-// A command that has lacked its history has failed. That must be known first: the worker stores the exit, and would
-// report a success after a restart.
+// A command that has lacked its history has failed, and a CI step fails for changed sources. Both must be known first:
+// the worker stores the exit, and would report a plain success after a restart.
 func (a *Attempt) ReportExit(o *pb.Outcome) *pb.Outcome {
-	if !a.hasCheckedHistory && !executor.IsShell(a.Task.Spec) {
+	if !a.hasCheckedExit && !executor.IsShell(a.Task.Spec) {
 		o = a.failIfHistoryLacked(o, "the command exited with 0")
+		o = a.addChangedSources(o)
 	}
-	a.hasCheckedHistory = true
+	a.hasCheckedExit = true
 	a.Task.ReportExit(o)
 	return o
 }

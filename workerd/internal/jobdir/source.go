@@ -68,8 +68,10 @@ func (a *Attempt) unpackInputs(ctx context.Context, c Contents, out io.Writer) (
 	if err != nil {
 		return err
 	}
-	a.newestInput, err = a.Task.Files.Transfers().UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
-	return err
+	return a.Task.Files.Workspace().AcceptInputs(ctx, a.tree, func() (err error) {
+		a.newestInput, err = a.Task.Files.Transfers().UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
+		return err
+	})
 }
 
 // MatchImage is called after Prepare, with the digest of the container's image. If the job's workspace

@@ -51,6 +51,7 @@ type FileOptions struct {
 	pool               *pb.Pool            // the pool that the upload is for
 	ignored            []string            // what the upload has left out, until it is reported
 	exposed            []string            // the names of SecretFiles in the upload
+	downloadsInPlace   bool                // a download would put each artifact at its own path in the working tree
 	isDryRun           bool
 }
 
@@ -131,11 +132,18 @@ func (o *FileOptions) ChooseDestination(detach bool) error {
 	if o.Tree != nil && o.Download.Dir == "" {
 		o.Download = Destination{Dir: filepath.FromSlash(o.Tree.jobDir), Within: o.Tree.Root}
 	}
+	o.downloadsInPlace = o.Tree != nil && isSameDir(o.Download.String(), filepath.Join(o.Tree.Root, o.Tree.jobDir))
 	if detach || len(o.Artifacts) == 0 || o.Download.Dir == "" {
 		o.Download = Destination{}
 		return nil
 	}
 	return o.Download.Check()
+}
+
+func isSameDir(a, b string) bool {
+	first, firstErr := os.Stat(a)
+	second, secondErr := os.Stat(b)
+	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
 }
 
 // checkExpandedHome detects a --cache path in which the user's shell has expanded ~ to the local

@@ -40,6 +40,9 @@ func Decide(f Facts) *pb.Outcome {
 	if err == nil && f.HasLackedGitObject {
 		report.LackedGitObject = true
 	}
+	if err == nil {
+		report.UnchangedCaches = f.UnchangedCaches
+	}
 	if report.Kind != succeeded { // a success says it all
 		report.Command = f.findCommandState(err)
 	}

@@ -22,7 +22,8 @@ type Facts struct {
 	Files   Files
 	Output  Output
 
-	HasLackedGitObject bool // git in the job has asked for an object that was not uploaded
+	HasLackedGitObject bool     // git in the job has asked for an object that was not uploaded
+	UnchangedCaches    []string // see pb.Outcome
 
 	// Err is the error with which the worker has ended the attempt. It may be one that Judge has returned.
 	Err     error

@@ -46,8 +46,9 @@ type Attempt struct {
 	mu            sync.Mutex
 	saves         []*saveRequest // the saves that Finish starts
 	leftCache     string
-	isUnreachable bool // looking up a saved cache has failed, so no others are looked up
-	isSlow        bool // a lookup has failed for a cache that this worker has, so others that it has are not looked up
+	unchanged     []string // see ListUnchanged
+	isUnreachable bool     // looking up a saved cache has failed, so no others are looked up
+	isSlow        bool     // a lookup has failed for a cache that this worker has, so others that it has are not looked up
 }
 
 // Begin returns the Attempt for a grant. Finish ends it.

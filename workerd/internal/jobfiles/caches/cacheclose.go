@@ -46,6 +46,9 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 	store := c.attempt.manager.store
 	if a.grant.Spec.GetOnlyReadsCaches() && !a.isOnBranch() {
 		for _, o := range c.open {
+			if a.reportsUnchanged(o) && c.scanCopy(o) == nil {
+				a.noteIfUnchanged(o)
+			}
 			store.DiscardCopies(o.copy)
 		}
 		c.open = nil
@@ -135,21 +138,14 @@ func (c *Caches) dropCopy(o *openCache) {
 func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 	a := c.attempt
 	own := o.copy
-	o.before = own.Contents
 	succeeded := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	if o.isOld && !succeeded {
 		return errors.New("it is from an earlier release, and the build did not succeed with it")
 	}
-	err := c.takeBack(o)
-	if err == nil {
-		err = o.laid.removeFrom(own.TreeDir())
-	}
-	if err == nil {
-		own.Contents, err = scanContents(own.TreeDir(), o.cachePath, o.before)
-	}
-	if err != nil {
+	if err := c.scanCopy(o); err != nil {
 		return err
 	}
+	a.noteIfUnchanged(o)
 	own.UsedBy = a.grant.Proof.GetLease()
 	if own.Contents.Fingerprint != o.before.Fingerprint {
 		if err := c.checkMayKeepChanges(o, outcome); err != nil {
@@ -166,6 +162,19 @@ func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 		own.AddRun(dirstore.Run{Command: a.hashCommand()})
 	}
 	return nil
+}
+
+// scanCopy takes a cache back from the job, and records its contents. o.before gets the earlier ones.
+func (c *Caches) scanCopy(o *openCache) error {
+	o.before = o.copy.Contents
+	err := c.takeBack(o)
+	if err == nil {
+		err = o.laid.removeFrom(o.copy.TreeDir())
+	}
+	if err == nil {
+		o.copy.Contents, err = scanContents(o.copy.TreeDir(), o.cachePath, o.before)
+	}
+	return err
 }
 
 // hasBuilt reports whether the job has changed the cache's outputs.

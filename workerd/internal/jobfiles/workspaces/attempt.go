@@ -32,6 +32,7 @@ type Attempt struct {
 	transfers *transfer.Attempt
 	update    *dirsync.Update  // set if the job's upload has layers
 	tracker   *dirsync.Tracker // set in a workspace, once FinishSource has succeeded
+	watch     *dirsync.Watch   // set if the client of a CI step wants to know which sources change
 	workspace *openWorkspace
 	edits     atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
 

@@ -32,6 +32,9 @@ func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetim
 		logline.Write(log, logtext.Unpacked+"the uploaded directory: %s", logline.DescribeSize(a.update.Written, a.update.Bytes))
 		a.update.AddSources(sources)
 	}
+	if err == nil && a.grant.Spec.GetCiRun().GetChecksSources() {
+		a.watch = a.update.NewWatch()
+	}
 	return err
 }
 
@@ -61,6 +64,9 @@ func (a *Attempt) FinishSource(ctx context.Context, t jobtree.Tree, owner *bundl
 	a.tracker, err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
 	if a.workspace == nil {
 		a.update = nil
+		if err == nil && a.watch != nil {
+			err = a.watch.NoteStamps(ctx, root, t.Root)
+		}
 		return err
 	}
 	if err != nil {

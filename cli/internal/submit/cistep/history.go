@@ -1,0 +1,209 @@
+package cistep
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+// A cache does not carry one step's outputs to the next: that step may run on another worker, and a merge queue's
+// copies are discarded. It would then test an older program, and pass. So in one CI job, a cache in the checkout
+// serves one command. The runner remembers the steps with such caches in a file, one line of JSON for each.
+
+// historyTimeout is how long the file of a CI job stays in the user's cache.
+const historyTimeout = 14 * 24 * time.Hour
+
+var isHistoryFile = owndir.Named(`weir-steps-[0-9a-f]{32}`)
+
+// History holds the steps of this CI job that have caches in the checkout. A nil History checks and records nothing.
+type History struct {
+	file    string
+	earlier []stepRecord
+	own     stepRecord
+	spec    *pb.JobSpec
+}
+
+type stepRecord struct {
+	Job        uint64            `json:"job"`
+	Invocation string            `json:"invocation"` // a hash of the command and its variables
+	CacheKey   string            `json:"cache_key"`
+	Caches     map[string]string `json:"caches"` // the entries of JobSpec.caches, by their directories in the checkout
+}
+
+// OpenHistory reads the earlier steps for the working tree at treeRoot. It returns nil if spec has no cache in the
+// checkout, or if the CI system does not say which of its jobs this is.
+func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare string) (*History, error) {
+	h := &History{own: describeStep(spec, prepare), spec: spec}
+	ciJob, dir := identifyCIJob(os.Getenv)
+	if len(h.own.Caches) == 0 || ciJob == "" {
+		return nil, nil
+	}
+	if err := h.readFile(ctx, dir, ciJob, treeRoot); err != nil {
+		return nil, fmt.Errorf("remember which steps use the caches in the checkout: %w; "+
+			"set XDG_CACHE_HOME to a directory outside the checkout that the step may write to", err)
+	}
+	return h, nil
+}
+
+// identifyCIJob returns a text that is the same in all steps of this CI job and in no other, or "". dir is a
+// directory that only this CI job has, if the text is not enough.
+func identifyCIJob(get func(variable string) string) (id, dir string) {
+	if get("GITHUB_ACTIONS") != "true" {
+		return cmp.Or(get("CI_JOB_ID"), get("BUILDKITE_JOB_ID"), get("BUILD_TAG")), ""
+	}
+	// The entries of a matrix have the same variables, but the runner empties this directory for each.
+	if dir = get("RUNNER_TEMP"); dir == "" {
+		return "", ""
+	}
+	return get("GITHUB_RUN_ID") + " " + get("GITHUB_RUN_ATTEMPT") + " " + get("GITHUB_JOB"), dir
+}
+
+func describeStep(spec *pb.JobSpec, prepare string) stepRecord {
+	command := jobspec.CommandOf(spec)
+	var variables []string
+	for _, v := range command.Env {
+		variables = append(variables, v.Name+"="+v.Value)
+	}
+	slices.Sort(variables)
+	invocation := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", command.Argv, command.Dir, variables, prepare))
+	step := stepRecord{Invocation: fmt.Sprintf("%x", invocation), CacheKey: spec.CacheKey, Caches: map[string]string{}}
+	for _, cache := range spec.Caches {
+		if dir, ok := kinds.FindCacheInCheckout(command, cache); ok {
+			step.Caches[dir] = cache
+		}
+	}
+	return step
+}
+
+// readFile creates the file if necessary, so that a step that could not be recorded does not start.
+func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (err error) {
+	if dir == "" {
+		if dir, err = upload.MakeCacheDir(ctx, "ci-steps", treeRoot); err != nil {
+			return err
+		}
+		upload.RemoveExpired(dir, isHistoryFile, historyTimeout)
+	}
+	h.file = filepath.Join(dir, fmt.Sprintf("weir-steps-%.16x", sha256.Sum256([]byte(ciJob+"\x00"+treeRoot))))
+	file, err := os.OpenFile(h.file, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	text, err := io.ReadAll(file)
+	if err != nil {
+		return err
+	}
+	for line := range bytes.Lines(text) {
+		var step stepRecord
+		if err := json.Unmarshal(line, &step); err != nil {
+			return fmt.Errorf("read %s: %w", h.file, err)
+		}
+		h.earlier = append(h.earlier, step)
+	}
+	return nil
+}
+
+// RecordJob adds this step, which has submitted a job.
+func (h *History) RecordJob(id uint64) error {
+	if h == nil {
+		return nil
+	}
+	h.own.Job = id
+	file, err := os.OpenFile(h.file, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(file).Encode(h.own), file.Close())
+}
+
+// CheckEarlierSteps returns an error if an earlier step with another command builds into one of this step's caches.
+func (h *History) CheckEarlierSteps(ctx context.Context, cl *client.Client) error {
+	if h == nil {
+		return nil
+	}
+	for _, step := range h.earlier {
+		shared := h.listSharedCaches(step)
+		if len(shared) == 0 {
+			continue
+		}
+		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: step.Job})
+		if err != nil && !client.Refused(err) { // after a refusal job is nil, and weir cannot tell
+			return fmt.Errorf("read job %d, an earlier step: %w", step.Job, err)
+		}
+		for _, dir := range shared {
+			if mayHaveBuilt(job, step.Caches[dir]) && !h.getsDirectory(job, dir) {
+				return h.describeRefusal(step.Job, dir)
+			}
+		}
+	}
+	return nil
+}
+
+// listSharedCaches returns the directories of the caches that an earlier step with another command has too.
+func (h *History) listSharedCaches(step stepRecord) (dirs []string) {
+	if step.Invocation == h.own.Invocation || step.CacheKey != h.own.CacheKey {
+		return nil
+	}
+	for dir := range step.Caches {
+		if h.own.Caches[dir] != "" {
+			dirs = append(dirs, dir)
+		}
+	}
+	slices.Sort(dirs)
+	return dirs
+}
+
+// mayHaveBuilt reports whether a later step could expect the outputs of a job in a cache. A step that runs beside
+// the job cannot. job is nil if it is unknown.
+func mayHaveBuilt(job *pb.Job, cache string) bool {
+	if job == nil {
+		return true
+	}
+	mayHaveStarted := func(a *pb.Attempt) bool { return a.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_NOT_STARTED }
+	hasRun := job.State == pb.JobState_JOB_STATE_SETTLED && slices.ContainsFunc(job.Attempts, mayHaveStarted)
+	return hasRun && !slices.Contains(job.Outcome.GetUnchangedCaches(), cache)
+}
+
+// getsDirectory reports whether this step gets a directory of the checkout as an input from a job, which may be nil.
+func (h *History) getsDirectory(job *pb.Job, dir string) bool {
+	if job == nil || !slices.Contains(h.spec.Inputs, job.Id) {
+		return false
+	}
+	workingDir := path.Clean(jobspec.CommandOf(h.spec).Dir)
+	isSameWorkingDir := workingDir == path.Clean(jobspec.CommandOf(job.Spec).GetDir())
+	return isSameWorkingDir && bundle.Selects(job.Spec.GetArtifacts(), h.nameAsArtifact(dir))
+}
+
+// nameAsArtifact returns a directory of the checkout relative to this step's working directory.
+func (h *History) nameAsArtifact(dir string) string {
+	name, _ := filepath.Rel(path.Clean(jobspec.CommandOf(h.spec).Dir), dir) // cannot fail: both are relative, and inside the checkout
+	return filepath.ToSlash(name)
+}
+
+func (h *History) describeRefusal(job uint64, dir string) error {
+	return cmdenv.UsageError("an earlier step, job %d, builds into the cache %s with another command or other variables. "+
+		"This step could find older outputs there, and pass, so it has not started.\n"+
+		"Join the two steps into one command. Or pass the whole directory: add %s to the earlier step, and --input with its job to this one.\n"+
+		"A step that builds everything itself may take its own --cache-key. A step that only tests or packs would find nothing there, and may pass.",
+		job, ui.DisplayName(h.own.Caches[dir]), ui.CommandLine([]string{"--artifact", h.nameAsArtifact(dir)}))
+}

@@ -1,0 +1,48 @@
+package fsm_test
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// finishCIStep returns the outcome that a state stores for a successful step.
+func finishCIStep(t *testing.T, level uint32, changed *pb.ChangedSources) *pb.Outcome {
+	s := newVisitState(t, level, pb.Switch_SWITCH_ON)
+	attempt := s.startJob("w2", func(*pb.SubmitJob) {})
+	c := fsmtest.Finish(attempt.Lease, fsmtest.Holder("linux", attempt.Worker), pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.GetFinishAttempt().Facts = &pb.FinishFacts{}
+	c.GetFinishAttempt().Outcome.ChangedSources = changed
+	c.GetFinishAttempt().Outcome.UnchangedCaches = []string{"build"}
+	s.apply(c)
+	restored := fsm.New()
+	testenv.Must(t, restored.Restore(bytes.NewReader(snapshot(t, s.State))))
+	job, _ := restored.Job(attempt.Job)
+	return job.Last().Outcome
+}
+
+func TestFactsOfCIRunAreStoredFromTheirLevel(t *testing.T) {
+	for level, want := range map[uint32]int{fsm.CIRunLevel - 1: 0, fsm.CIRunLevel: 1} {
+		o := finishCIStep(t, level, &pb.ChangedSources{Files: []*pb.ChangedSource{{Name: []byte("schema.gen")}}})
+		if len(o.ChangedSources.GetFiles()) != want || len(o.UnchangedCaches) != want {
+			t.Errorf("level %d stores %v", level, o)
+		}
+	}
+}
+
+func TestChangedSourcesBeyondTheLimitsStillCount(t *testing.T) {
+	short := &pb.ChangedSource{Name: []byte("a")}
+	long := &pb.ChangedSource{Name: make([]byte, layers.MaxChangedNameBytes)}
+	for file, want := range map[*pb.ChangedSource]int{short: layers.MaxChangedSources, long: 1} {
+		stored := finishCIStep(t, fsm.CIRunLevel, &pb.ChangedSources{Files: slices.Repeat([]*pb.ChangedSource{file}, 300), Unlisted: 5}).ChangedSources
+		if len(stored.Files) != want || int(stored.Unlisted) != 305-want {
+			t.Errorf("names of %d bytes: %d are listed, and %d counted", len(file.Name), len(stored.Files), stored.Unlisted)
+		}
+	}
+}
