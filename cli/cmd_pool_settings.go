@@ -232,7 +232,7 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 		value := s.formatValue(s.Of(p.Effective))
 		if s.Of(p.Effective) == 0 {
 			if !s.defaultsToUnlimited() {
-				continue // the node is too old to know this setting
+				continue // the node decides the default
 			}
 			value = "none"
 		}

@@ -45,8 +45,8 @@ func (w *Worker) findMissingFeatures(executors map[string]executor.Executor) exe
 	return all
 }
 
-// checkFeatures refuses a job that needs a feature which this worker cannot enforce. Only a node of
-// an earlier release grants such a job, or one whose grant was under way while the worker restarted.
+// checkFeatures refuses a job that needs a feature which this worker cannot enforce. Its grant
+// may have been under way while the worker restarted.
 func (w *Worker) checkFeatures(kind string, spec *pb.JobSpec) error {
 	if !w.platforms.Has(jobkind.PlatformFeature(spec.Platform)) {
 		return fmt.Errorf("the worker can no longer run containers for %s", spec.Platform)

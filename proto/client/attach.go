@@ -40,8 +40,7 @@ type Console struct {
 	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been
 	// written. The process goes on when Suspended returns.
 	Suspended func()
-	// Signalled is called when a process that is being stopped has received its signal. Workers of
-	// release 0.4.0 do not report this.
+	// Signalled is called when a process that is being stopped has received its signal.
 	Signalled func()
 	// Detached is called when the process has been out of reach for some seconds.
 	Detached func()

@@ -10,8 +10,7 @@ import (
 )
 
 // A probe shows that a node can be called: it opens a new connection, and sends a packet of the
-// largest size that the link claims to carry. A node of release 0.7.0 or older takes it for a Raft
-// connection that closes unused.
+// largest size that the link claims to carry.
 
 // padding fills a jumbo frame.
 var padding = strings.Repeat(".", 9000)
