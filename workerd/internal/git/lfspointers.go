@@ -41,7 +41,7 @@ func (c *clone) listNeededPointers(ctx context.Context, commit string) ([]string
 	if err != nil {
 		return nil, fmt.Errorf("look for Git LFS pointers: %w", err)
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // anything left goes with the clone
 	if _, err := c.listWithIndex(ctx, dir, "read-tree", commit); err != nil {
 		return nil, err
 	}
