@@ -664,7 +664,7 @@ type JobSpec struct {
 	// source.
 	KeptOn string `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
 	// A shell command that runs before the job's command. In a workspace, it is skipped once it has
-	// succeeded there. From level 15.
+	// succeeded there, until a source that it has read changes. From level 15.
 	Prepare string `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`
 	// Never start the job again once its command may have started. Excludes retry_exit_codes. From
 	// level 17.
@@ -1596,7 +1596,7 @@ type JobAbout struct {
 	// Where the job's uploaded directory comes from.
 	Checkout *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
 	// With JobSpec.only_reads_caches: jobs with the same text, such as "pull request 7", keep their own copies
-	// of the caches on their worker.
+	// of the caches on their worker. A text that begins with "tag " marks a CI run for a tag.
 	CacheBranch   string `protobuf:"bytes,6,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
