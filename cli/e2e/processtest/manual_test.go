@@ -68,6 +68,7 @@ func (r *runbook) maintainWorker() {
 	r.run("weir worker drain linux w1 --reason maintenance", "")
 	r.run("weir worker unpause linux w1", "")
 	r.run("weir pool set linux --hold-back on", "")
+	r.run("weir pool set linux --reserve-memory on", "")
 	r.run("weir worker update linux", "w1 is back")
 }
 
