@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -69,4 +70,33 @@ func TestBaseLevelWaitsForMajority(t *testing.T) {
 	if level := c.Leader().Server.Store().AgreedLevel(); level != fsm.BaseLevel {
 		t.Errorf("the leader serves at level %d", level)
 	}
+}
+
+func TestJobOfNewLevelWaitsForEveryMember(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newCluster(t, Options{Nodes: 3})
+	older := c.Nodes[2]
+	older.Level = fsm.BaseLevel
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.Admin = c.initAdmin()
+	c.NewPool("p", nil)
+	ci := c.Client(c.NewClient("ci"))
+	older.Stop()
+	submit := func() error {
+		spec := Job("ok")
+		spec.CiRun = &pb.CIRun{}
+		_, err := ci.Submit(c.Context(), &pb.SubmitRequest{Pool: "p", Spec: spec})
+		return err
+	}
+	if err := submit(); !client.Refused(err) || !strings.Contains(client.Message(err), "uses weir run --ci inside CI, and this needs feature level 22") {
+		t.Errorf("while a member is down: %v", err)
+	}
+
+	older.Level = 0
+	older.Start()
+	c.awaitLevel(fsm.CIRunLevel)
+	c.must(submit())
 }

@@ -35,7 +35,7 @@ func TestOnlyOldReleasesOfWeirAreRefused(t *testing.T) {
 				t.Errorf("%q gets %v, want %q", agent, err, want)
 			}
 		}
-		// Programs ask for the status to choose a node, and would hide a refusal behind "no node answers".
+		// Without a status, an old weir status would call the nodes lost, and advise a recovery.
 		if _, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{}); status.Code(err) != codes.Unimplemented {
 			t.Errorf("%q gets no status: %v", agent, err)
 		}
