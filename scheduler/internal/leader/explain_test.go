@@ -76,7 +76,7 @@ func TestExplainUnreportedLease(t *testing.T) {
 
 func TestExplainWaitForServer(t *testing.T) {
 	c := newMovingCluster(t, 1)
-	w := c.connectPatient("w", 2)
+	w := c.connectWithAllFeatures("w", 2)
 	for want, spec := range map[string]*pb.JobSpec{
 		"it waits for a git server or a registry, and moves once a suitable worker is free":          {},
 		"it waits for a git server or a registry, and stays because its directory is on this worker": {Workspace: &pb.Workspace{}},

@@ -15,9 +15,9 @@ func newMovingCluster(t *testing.T, attempts uint32) *cluster {
 	return c
 }
 
-func (c *cluster) connectPatient(name string, slots uint32) *worker {
+func (c *cluster) connectWithAllFeatures(name string, slots uint32) *worker {
 	h := workerHello(name, slots)
-	h.KeepsPatience, h.Features = true, jobkind.AllFeatures.Names()
+	h.Features = jobkind.AllFeatures.Names()
 	return c.connect(h)
 }
 
@@ -51,17 +51,16 @@ func (w *worker) lackAccess(lease uint64) {
 
 func TestMoveTakesOneJobForEachFreeSlot(t *testing.T) {
 	c := newMovingCluster(t, 1)
-	cut := c.connectPatient("cut", 8)
+	cut := c.connectWithAllFeatures("cut", 8)
 	var leases []uint64
 	for _, spec := range []*pb.JobSpec{{Workspace: &pb.Workspace{}}, {Reopens: 1}, {}, {}, {}} {
 		c.submit(spec)
 		leases = append(leases, cut.awaitGrant().Lease)
 	}
-	c.connect(workerHello("older", 8))
 	if got := cut.offerMoves(leases...); len(got) > 0 {
-		t.Errorf("leases %v move to a worker of an older release", got)
+		t.Errorf("leases %v move although no other worker is there", got)
 	}
-	c.connectPatient("free", 2)
+	c.connectWithAllFeatures("free", 2)
 	if got := cut.offerMoves(leases...); !slices.Equal(got, leases[2:4]) {
 		t.Errorf("of leases %v, %v move", leases, got)
 	}
@@ -69,10 +68,10 @@ func TestMoveTakesOneJobForEachFreeSlot(t *testing.T) {
 
 func TestMoveHappensTwiceAndKeepsAttemptsAndServerWaits(t *testing.T) {
 	c := newMovingCluster(t, 1)
-	first := c.connectPatient("first", 2)
+	first := c.connectWithAllFeatures("first", 2)
 	id := c.submit(&pb.JobSpec{CacheHint: "app"})
 	lease := first.awaitGrant().Lease
-	older, second := c.connect(workerHello("older", 2)), c.connectPatient("second", 2)
+	second := c.connectWithAllFeatures("second", 2)
 	first.moveAway(lease)
 	g := second.awaitGrant()
 	if !g.MovesJobs || len(g.ServerWaits) != 1 || g.ServerWaits[0].LimitMs != 60_000 || !g.ServerWaits[0].HasWorked {
@@ -83,15 +82,14 @@ func TestMoveHappensTwiceAndKeepsAttemptsAndServerWaits(t *testing.T) {
 	if got := first.offerMoves(lease); len(got) > 0 || c.job(id).Failures != 0 {
 		t.Errorf("a third move: %v; %d attempts are used", got, c.job(id).Failures)
 	}
-	older.expectNothingSent()
 }
 
 func TestLackOfAccessWaitsForBusyWorkerAndEndsAsFailure(t *testing.T) {
 	c := newMovingCluster(t, 5)
-	busy := c.connectPatient("busy", 1)
+	busy := c.connectWithAllFeatures("busy", 1)
 	c.submit(&pb.JobSpec{})
 	running := busy.awaitGrant().Lease
-	added := c.connectPatient("added", 1)
+	added := c.connectWithAllFeatures("added", 1)
 	id := c.submit(&pb.JobSpec{})
 	added.lackAccess(added.awaitGrant().Lease)
 	c.awaitState(id, pb.JobState_JOB_STATE_QUEUED)
@@ -106,10 +104,10 @@ func TestLackOfAccessWaitsForBusyWorkerAndEndsAsFailure(t *testing.T) {
 
 func TestMoveToWorkerWithoutAccessKeepsLastAttempt(t *testing.T) {
 	c := newMovingCluster(t, 1)
-	waits := c.connectPatient("waits", 1)
+	waits := c.connectWithAllFeatures("waits", 1)
 	c.submit(&pb.JobSpec{})
 	lease := waits.awaitGrant().Lease
-	added := c.connectPatient("added", 1)
+	added := c.connectWithAllFeatures("added", 1)
 	waits.moveAway(lease)
 	added.lackAccess(added.awaitGrant().Lease)
 	if got := waits.offerMoves(waits.awaitGrant().Lease); len(got) > 0 {
@@ -119,7 +117,7 @@ func TestMoveToWorkerWithoutAccessKeepsLastAttempt(t *testing.T) {
 
 func TestAwaitedServersAreShown(t *testing.T) {
 	c := newMovingCluster(t, 1)
-	w := c.connectPatient("cut", 1)
+	w := c.connectWithAllFeatures("cut", 1)
 	w.freeze(true)
 	c.eventually("the worker shows the server", func() bool {
 		w.sendToLeader(&pb.WorkerMessage{Heartbeat: &pb.Heartbeat{AwaitedServers: []string{"git server forge"}}})
@@ -129,10 +127,10 @@ func TestAwaitedServersAreShown(t *testing.T) {
 
 func TestLackOfAccessCountsWorkerThatIsBrieflyUnready(t *testing.T) {
 	c := newMovingCluster(t, 5)
-	pruning := c.connectPatient("pruning", 1)
+	pruning := c.connectWithAllFeatures("pruning", 1)
 	pruning.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "pruning"}})
 	pruning.sync()
-	added := c.connectPatient("added", 1)
+	added := c.connectWithAllFeatures("added", 1)
 	id := c.submit(&pb.JobSpec{})
 	added.lackAccess(added.awaitGrant().Lease)
 	c.eventually("the attempt has ended", func() bool { return c.job(id).Attempts[0].Outcome != nil })
