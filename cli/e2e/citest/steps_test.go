@@ -20,7 +20,7 @@ func TestStepFailsIfTrackedChangesDoNotComeBack(t *testing.T) {
 		return w.newRunner().checkScript(`step() { weir run --ci auto "$@"; }; `+script, code, want...)
 	}
 
-	check(`step -- sh -c 'echo new >gen'`, 1, hasSucceeded, "see that: gen\n", "::error", "--no-write-back", "pass --artifact report --artifact gen\n")
+	check(`step -- sh -c 'echo new >gen'`, 1, hasSucceeded, "see that: gen\n", "::"+hasSucceeded, "--no-write-back", "pass --artifact report --artifact gen\n")
 	check(`weir job wait 1`, 0)
 	check(`step --artifact report --artifact gen -- sh -c 'echo new >gen'; grep new gen`, 0)
 	check(`step --no-write-back -- sh -c 'echo new >gen'; grep old gen`, 0)
@@ -34,7 +34,7 @@ func TestStepFailsIfTrackedChangesDoNotComeBack(t *testing.T) {
 		`step --artifact gen --download ../elsewhere -- sh -c 'echo new >gen'`,
 		`step --artifact '!gen' --artifact . -- sh -c 'echo new >gen'`,
 	} {
-		if log := check(script, 1, hasSucceeded); strings.Contains(log, "To get them back") {
+		if log := check(script, 1, hasSucceeded); strings.Contains(log, "To get the changes back") {
 			t.Errorf("%s is told to use --artifact:\n%s", script, log)
 		}
 	}
@@ -97,10 +97,20 @@ func TestCacheInCheckoutServesOneCommandOfCIJob(t *testing.T) {
 	const detached = `first=$(step --detach --artifact %s ` + build + `); weir job wait "$first"; step --input "$first" -- cat build/app`
 	check(inQueue, fmt.Sprintf(detached, "build"), 0, "program\n")
 	check(inQueue, fmt.Sprintf(detached, "build/app"), 2, refusal)
+
+	// The first step's artifact has main's program from the cache. It must not replace the second step's.
+	const threeSteps = `a=$(step --detach --artifact build -- touch build/configured); weir job wait "$a"
+		b=$(step --detach --artifact build --input "$a" -- sh -c 'echo changed >build/app'); weir job wait "$b"
+		step %s -- cat build/app`
+	check(inQueue, fmt.Sprintf(threeSteps, `--input "$b"`), 0, "changed\n")
+	check(inQueue, fmt.Sprintf(threeSteps, `--input "$a" --input "$b"`), 0, "changed\n")
+	check(inQueue, fmt.Sprintf(threeSteps, `--input "$b" --input "$a"`), 2, refusal, "the last --input")
+	check(inQueue, fmt.Sprintf(threeSteps, `--input "$a"`), 2, refusal)
 	check(onMain, `first=$(step --detach -- sh -c 'touch build/slow; sleep 600'); step --detach -- true; weir job cancel "$first"`, 0)
 
 	// On a kept runner, another CI job has the same checkout.
 	const onGitLab = "GITHUB_ACTIONS= GITLAB_CI=true CI_COMMIT_BRANCH=main"
 	check(onGitLab, `export CI_JOB_ID=1; step `+build+`; export CI_JOB_ID=2; step -- true`, 0)
 	check(onGitLab, `export CI_JOB_ID=1; step `+build+`; step -- true`, 2, refusal)
+	check(onGitLab, `mkdir ../tmp; export CI_JOB_ID=1 TMPDIR=$HOME/tmp XDG_CACHE_HOME=$PWD/.weir.yaml; step `+build+`; step -- true`, 2, refusal)
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -96,12 +97,9 @@ func describeStep(spec *pb.JobSpec, prepare string) stepRecord {
 }
 
 // readFile creates the file if necessary, so that a step that could not be recorded does not start.
-func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (err error) {
+func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) error {
 	if dir == "" {
-		if dir, err = upload.MakeCacheDir(ctx, "ci-steps", treeRoot); err != nil {
-			return err
-		}
-		upload.RemoveExpired(dir, isHistoryFile, historyTimeout)
+		dir = chooseHistoryDir(ctx, treeRoot)
 	}
 	h.file = filepath.Join(dir, fmt.Sprintf("weir-steps-%.16x", sha256.Sum256([]byte(ciJob+"\x00"+treeRoot))))
 	file, err := os.OpenFile(h.file, os.O_RDWR|os.O_CREATE, 0o600)
@@ -123,6 +121,15 @@ func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (er
 	return nil
 }
 
+func chooseHistoryDir(ctx context.Context, treeRoot string) string {
+	dir, err := upload.MakeCacheDir(ctx, "ci-steps", treeRoot)
+	if err != nil { // in an image without root, the user often has no home
+		return os.TempDir()
+	}
+	upload.RemoveExpired(dir, isHistoryFile, historyTimeout)
+	return dir
+}
+
 // RecordJob adds this step, which has submitted a job.
 func (h *History) RecordJob(id uint64) error {
 	if h == nil {
@@ -136,22 +143,24 @@ func (h *History) RecordJob(id uint64) error {
 	return errors.Join(json.NewEncoder(file).Encode(h.own), file.Close())
 }
 
-// CheckEarlierSteps returns an error if an earlier step with another command builds into one of this step's caches.
+// CheckEarlierSteps returns an error if an earlier step with another command builds into one of this step's caches,
+// unless this step gets that directory as an input.
 func (h *History) CheckEarlierSteps(ctx context.Context, cl *client.Client) error {
-	if h == nil {
+	if h == nil || !slices.ContainsFunc(h.earlier, func(step stepRecord) bool { return len(h.listSharedCaches(step)) > 0 }) {
 		return nil
 	}
+	jobs := map[uint64]*pb.Job{}
 	for _, step := range h.earlier {
-		shared := h.listSharedCaches(step)
-		if len(shared) == 0 {
-			continue
-		}
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: step.Job})
 		if err != nil && !client.Refused(err) { // after a refusal job is nil, and weir cannot tell
 			return fmt.Errorf("read job %d, an earlier step: %w", step.Job, err)
 		}
-		for _, dir := range shared {
-			if mayHaveBuilt(job, step.Caches[dir]) && !h.getsDirectory(job, dir) {
+		jobs[step.Job] = job
+	}
+	// Name the latest step first. Its directory also has the work of the steps that were its inputs.
+	for _, step := range slices.Backward(h.earlier) {
+		for _, dir := range h.listSharedCaches(step) {
+			if mayHaveBuilt(jobs[step.Job], step.Caches[dir]) && !h.getsWorkOf(step.Job, h.spec.Inputs, jobs, dir) {
 				return h.describeRefusal(step.Job, dir)
 			}
 		}
@@ -184,11 +193,26 @@ func mayHaveBuilt(job *pb.Job, cache string) bool {
 	return hasRun && !slices.Contains(job.Outcome.GetUnchangedCaches(), cache)
 }
 
-// getsDirectory reports whether this step gets a directory of the checkout as an input from a job, which may be nil.
-func (h *History) getsDirectory(job *pb.Job, dir string) bool {
-	if job == nil || !slices.Contains(h.spec.Inputs, job.Id) {
-		return false
+// getsWorkOf reports whether inputs bring a directory with the work of the job wanted, directly or through the inputs
+// of their own jobs. Inputs are unpacked in their order, and an artifact may hold old outputs from the cache. So an
+// input does not count if an earlier step's directory is unpacked over it.
+func (h *History) getsWorkOf(wanted uint64, inputs []uint64, jobs map[uint64]*pb.Job, dir string) bool {
+	oldestAbove := uint64(math.MaxUint64) // of the inputs with the directory that are unpacked later; ids grow with time
+	for _, id := range slices.Backward(inputs) {
+		job := jobs[id]
+		if job == nil || !h.hasDirectory(job, dir) || id > oldestAbove {
+			continue
+		}
+		if id == wanted || h.getsWorkOf(wanted, job.Spec.GetInputs(), jobs, dir) {
+			return true
+		}
+		oldestAbove = id
 	}
+	return false
+}
+
+// hasDirectory reports whether a job's artifacts, as an input of this step, are a whole directory of the checkout.
+func (h *History) hasDirectory(job *pb.Job, dir string) bool {
 	workingDir := path.Clean(jobspec.CommandOf(h.spec).Dir)
 	isSameWorkingDir := workingDir == path.Clean(jobspec.CommandOf(job.Spec).GetDir())
 	return isSameWorkingDir && bundle.Selects(job.Spec.GetArtifacts(), h.nameAsArtifact(dir))
@@ -203,7 +227,7 @@ func (h *History) nameAsArtifact(dir string) string {
 func (h *History) describeRefusal(job uint64, dir string) error {
 	return cmdenv.UsageError("an earlier step, job %d, builds into the cache %s with another command or other variables. "+
 		"This step could find older outputs there, and pass, so it has not started.\n"+
-		"Join the two steps into one command. Or pass the whole directory: add %s to the earlier step, and --input with its job to this one.\n"+
+		"Join the two steps into one command. Or pass the whole directory: add %s to the earlier step, and give its job as the last --input of this one.\n"+
 		"A step that builds everything itself may take its own --cache-key. A step that only tests or packs would find nothing there, and may pass.",
 		job, ui.DisplayName(h.own.Caches[dir]), ui.CommandLine([]string{"--artifact", h.nameAsArtifact(dir)}))
 }

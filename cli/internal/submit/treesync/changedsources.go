@@ -42,7 +42,7 @@ func (o *FileOptions) CheckChangedSources(ctx context.Context, e *cmdenv.Env, sp
 	case err != nil:
 		problem = "weir cannot tell whether it has changed tracked files: " + ui.Clean(err.Error())
 	case len(lost.tracked) > 0 || lost.unlisted > 0:
-		problem = "it has changed tracked files, and later steps would not see that: " + lost.describe()
+		problem = "it has changed or deleted tracked files, and later steps would not see that: " + lost.describe()
 	default:
 		return nil
 	}
@@ -51,9 +51,14 @@ func (o *FileOptions) CheckChangedSources(ctx context.Context, e *cmdenv.Env, sp
 		e.WarnOnRunPage(text)
 		return nil
 	}
-	text += "\nTo drop the changes, add --no-write-back."
 	if flags := o.proposeArtifacts(lost); err == nil && flags != "" {
-		text += " To get them back, pass " + flags
+		text += "\nTo get the changes back, pass " + flags
+	} else if !o.downloadsInPlace {
+		text += "\nWith --download, artifacts do not return to their own paths."
+	}
+	text += "\nIf no later step checks or uses them, add --no-write-back to drop the changes. Otherwise that check can join this command."
+	if e.CI != nil {
+		e.CI.Cause = text
 	}
 	return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, errors.New(text))
 }
