@@ -111,6 +111,7 @@ func TestReconcileStops(t *testing.T) {
 		c.mustPropose(expireLeaseCommand(fsm.LeaseID(lease), pb.OutcomeKind_OUTCOME_WORKER_LOST, "gone"))
 		h := workerHello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
+		h.Exited = []uint64{lease} // otherwise the job may be granted again before the result arrives
 		w := c.connect(h)
 		if s := w.awaitStop(); s.Lease != lease || s.Reason != pb.StopReason_STOP_FENCED {
 			t.Errorf("stop: %v", s)
