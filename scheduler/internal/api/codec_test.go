@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"testing"
 
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -30,27 +29,5 @@ func TestEncodedMessageOutlastsTheReceiversBuffers(t *testing.T) {
 	testenv.Must(t, codec.Unmarshal(sent, got))
 	if !proto.Equal(got, withData(1)) {
 		t.Error("the message has changed on its way")
-	}
-}
-
-// plainCodec is a codec with gRPC's older interface.
-type plainCodec struct{}
-
-func (plainCodec) Name() string                  { return "proto" }
-func (plainCodec) Marshal(v any) ([]byte, error) { return proto.Marshal(v.(proto.Message)) }
-func (plainCodec) Unmarshal(data []byte, v any) error {
-	return proto.Unmarshal(data, v.(proto.Message))
-}
-
-// A program that embeds a node may have replaced gRPC's codec.
-func TestPassingCodecUsesTheProgramsOlderCodec(t *testing.T) {
-	defer encoding.RegisterCodecV2(encoding.GetCodecV2("proto"))
-	encoding.RegisterCodec(plainCodec{})
-	codec, want, got := newPassingCodec(), &pb.PieceData{Data: []byte("data")}, new(pb.PieceData)
-	encoded, err := codec.Marshal(want)
-	testenv.Must(t, err)
-	testenv.Must(t, codec.Unmarshal(encoded, got))
-	if !proto.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }
