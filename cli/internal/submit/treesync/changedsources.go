@@ -42,7 +42,7 @@ func (o *FileOptions) CheckChangedSources(ctx context.Context, e *cmdenv.Env, sp
 	case err != nil:
 		problem = "weir cannot tell whether it has changed tracked files: " + ui.Clean(err.Error())
 	case len(lost.tracked) > 0 || lost.unlisted > 0:
-		problem = "it has changed or deleted tracked files, and later steps would not see that: " + lost.describe()
+		problem = "it has changed or deleted tracked files, and later steps would not see that: " + lost.describeLoss()
 	default:
 		return nil
 	}
@@ -70,7 +70,7 @@ type lostChanges struct {
 	unlisted  uint32 // the number of further changed files, if the working tree may lack some
 }
 
-func (l lostChanges) describe() string {
+func (l lostChanges) describeLoss() string {
 	var names []string
 	for _, f := range l.tracked {
 		names = append(names, string(f.Name))
