@@ -54,6 +54,15 @@ type Store interface {
 	Close() error
 }
 
+// CopyingStore is a Store whose drafts are full copies. What it cannot measure counts as nothing,
+// since the copy reports the error.
+type CopyingStore interface {
+	// MeasureCreate returns the space that Create takes for a draft on a base.
+	MeasureCreate(base string) diskspace.Amount
+	// MeasureCache returns the space that Cache takes for a draft.
+	MeasureCache(scope, name string) diskspace.Amount
+}
+
 // Draft is a tree that is being made. The caller must call either Commit or Discard, once.
 type Draft interface {
 	Dir() string // on the host

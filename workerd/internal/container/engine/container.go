@@ -39,7 +39,7 @@ func (e *Engine) Prepare(ctx context.Context, r ImageRequest, out io.Writer) (_ 
 		c.session.Close()
 		return nil, err
 	}
-	if c.draft, err = e.store.Create("command-"+strings.ToLower(rand.Text()), c.ID); err != nil {
+	if c.draft, err = e.createDraft(ctx, Step{ID: "command-" + strings.ToLower(rand.Text()), Base: c.ID}); err != nil {
 		c.session.Close()
 		e.running.Done()
 		return nil, err

@@ -165,7 +165,7 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 	log := f.log
 	done := e.makeRoom(ctx, s.Writes)
 	defer done()
-	draft, err := e.store.Create(s.ID, s.Base)
+	draft, err := e.createDraft(ctx, s)
 	if err != nil {
 		return result{}, err
 	}

@@ -7,9 +7,29 @@ import (
 	"os"
 	"time"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/sys/osfile"
+	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
+
+// createDraft starts a step's tree. If the store copies the base, it first makes room for that.
+func (e *Engine) createDraft(ctx context.Context, s Step) (container.Draft, error) {
+	if store, ok := e.store.(container.CopyingStore); ok && e.makesRoom {
+		done := e.makeRoom(ctx, store.MeasureCreate(s.Base))
+		defer done()
+	}
+	return e.store.Create(s.ID, s.Base)
+}
+
+// OpenCache is container.Store.Cache. If the store copies the cache, it first makes room for that.
+func (e *Engine) OpenCache(ctx context.Context, scope, name string, owner spec.User) (container.CacheDraft, error) {
+	if store, ok := e.store.(container.CopyingStore); ok && e.makesRoom {
+		done := e.makeRoom(ctx, store.MeasureCache(scope, name))
+		defer done()
+	}
+	return e.store.Cache(scope, name, owner)
+}
 
 // makeRoom counts a tree that a step is about to write, until the step calls done. If the disk is short for it, makeRoom
 // removes old results. It counts what it removes itself, since other steps use the free space up meanwhile.

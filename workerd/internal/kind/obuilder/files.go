@@ -59,14 +59,14 @@ func (b *build) findCacheScope(name, architecture string) string {
 
 // openCache returns a step's private copy of a cache.
 func (b *build) openCache(ctx context.Context, name, architecture string, user spec.User, log io.Writer) (container.CacheDraft, error) {
-	draft, err := b.Store().Cache(b.findCacheScope(name, architecture), name, user)
+	draft, err := b.OpenCache(ctx, b.findCacheScope(name, architecture), name, user)
 	if err != nil || b.Files == nil {
 		return draft, err
 	}
-	store := b.Store()
+	engine := b.Engine // a snapshot may be read after the build
 	snapshot := func(scope string) caches.Snapshot {
 		return func(ctx context.Context, read func(context.Context, string) error) error {
-			private, err := store.Cache(scope, name, user)
+			private, err := engine.OpenCache(ctx, scope, name, user)
 			if err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ func (b *build) openCache(ctx context.Context, name, architecture string, user s
 		err := draft.Commit()
 		draft = nil
 		if err == nil {
-			draft, err = store.Cache(b.findCacheScope(name, architecture), name, user)
+			draft, err = engine.OpenCache(ctx, b.findCacheScope(name, architecture), name, user)
 		}
 		if err != nil {
 			return "", err

@@ -3,11 +3,15 @@
 package obuilder_test
 
 import (
+	"fmt"
+	"io"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
@@ -86,5 +90,48 @@ func isFree(dir string, percent float64) func() bool {
 	return func() bool {
 		bytes, inodes, err := diskspace.FreePercent(dir)
 		return err != nil || min(bytes, inodes) >= percent
+	}
+}
+
+// With the store copy, whatever copies a base or a cache first removes old results, but no more than it needs.
+func TestCopyStoreMakesRoomForItsCopies(t *testing.T) {
+	testenv.NeedRoot(t)
+	const cached = `(run (cache (c (target /c))) (shell "%s"))`
+	const large = `(run (shell "head -c 8000000 /dev/zero >/large"))`
+	for name, use := range map[string]func(*fixture) error{
+		"base": func(b *fixture) error {
+			_, err := b.Build(b.Context(), b.request(large+`(run (shell "true"))`), io.Discard)
+			return err
+		},
+		"cache": func(b *fixture) error {
+			_, err := b.Build(b.Context(), b.request(fmt.Sprintf(cached, "true")), io.Discard)
+			return err
+		},
+		"container": func(b *fixture) error {
+			_, err := runCommand(b.Context(), b.Engine, "busybox", container.Command{Argv: []string{"true"}, Dir: "/"}, io.Discard)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disktest.Disk(t, 64<<20, func(t *testing.T, dir string) {
+				b := newFixtureIn(t, "copy", dir)
+				var old []string
+				for i := range 8 {
+					id, _ := b.build(b.request(fmt.Sprintf(`(run (shell "head -c 3000000 /dev/zero >/old%d"))`, i)))
+					old = append(old, id)
+				}
+				b.build(b.request(fmt.Sprintf(cached, "head -c 8000000 /dev/zero >/c/large")))
+				b.build(b.request(large))
+				filler := disktest.Fill(t, dir)
+				info, err := os.Stat(filler)
+				testenv.Must(t, err)
+				testenv.Must(t, os.Truncate(filler, info.Size()-500_000))
+
+				testenv.Must(t, use(b))
+				if b.Has(old[0]) || !b.Has(old[7]) {
+					t.Errorf("the oldest result is kept: %v; the newest: %v", b.Has(old[0]), b.Has(old[7]))
+				}
+			})
+		})
 	}
 }

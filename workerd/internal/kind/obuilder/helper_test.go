@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
@@ -90,7 +91,7 @@ func (b *fixture) open(kind string) {
 	}
 	b.metrics = prometheus.NewRegistry()
 	b.Engine, err = engine.Open(engine.Config{Dir: b.root, Store: b.store, Sandbox: b.sandbox,
-		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{b.mirror}}), Metrics: b.metrics})
+		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{b.mirror}}), Metrics: b.metrics, MakesRoom: kind == "copy", Log: hclog.NewNullLogger()})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -116,18 +116,6 @@ type scanner struct {
 	size    diskspace.Amount // of the items so far
 }
 
-// blockBytes is the unit in which the usual file systems allocate space.
-const blockBytes = 4096
-
-// measureCopy returns what the copy of an entry takes on a disk. That of a sparse file has no holes.
-func measureCopy(stat tree.Stat) diskspace.Amount {
-	blocks := (stat.Size + blockBytes - 1) / blockBytes
-	if stat.Mode.IsDir() {
-		blocks = max(1, blocks)
-	}
-	return diskspace.Amount{Bytes: blocks * blockBytes, Inodes: 1}
-}
-
 func (s *scanner) scanSource(source string) (item, error) {
 	clean := cleanSource(source)
 	if err := checkSourcePath(s.root, clean, source); err != nil {
@@ -147,7 +135,7 @@ func (s *scanner) scanItem(e sourceEntry, depth int) (item, error) {
 		it.Name = ""
 	}
 	stat, err := e.dir.Stat(e.base)
-	s.size = s.size.Plus(measureCopy(stat))
+	s.size = s.size.Plus(diskspace.MeasureCopy(stat.Mode, stat.Size))
 	switch {
 	case err != nil:
 	case depth > maxDepth:

@@ -26,9 +26,15 @@ import (
 // A new tree begins as a draft: a full copy of its base, in a scratch directory. When the draft is committed,
 // each file that has not changed is replaced by a hard link to the base's file, to save space. The embedded
 // layer store provides the scratch directories (Work), stores finished trees (Keep), and manages the caches.
-type Store struct{ *layerstore.Store }
+type Store struct {
+	*layerstore.Store
+	clonesFiles bool // the file system has reflinks
+}
 
-var _ container.Store = (*Store)(nil)
+var (
+	_ container.Store        = (*Store)(nil)
+	_ container.CopyingStore = (*Store)(nil)
+)
 
 // Open opens the store in the directory root, and creates it if it is missing.
 func Open(root string) (*Store, error) {
@@ -36,7 +42,7 @@ func Open(root string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{d}, nil
+	return &Store{Store: d, clonesFiles: canCloneFiles(d.Root())}, nil
 }
 
 // Create implements container.Store.
