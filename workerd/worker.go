@@ -179,7 +179,7 @@ func (w *Worker) failInterrupted() {
 }
 
 // Run runs the worker until it is drained or stopped, and then returns nil. It returns a
-// *[RefusedError] if the cluster will never accept this worker. When ctx ends, Run behaves
+// *[RefusedError] if the cluster will never accept this worker, or [ErrTmpDeleted]. When ctx ends, Run behaves
 // as after Stop. No process of the worker is left when it returns; call Restart to learn
 // whether to start it again.
 func (w *Worker) Run(ctx context.Context) error {
@@ -213,6 +213,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	w.storeCacheHints()
 	if err == nil && w.Restart() {
 		w.runUpdate(ctx)
+	}
+	if err == nil && w.needsUnitRestart() {
+		err = ErrTmpDeleted
 	}
 	w.log.Info("worker stopped", "unacknowledged_results", w.journal.Waiting())
 	return errors.Join(err, w.close())
@@ -279,6 +282,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 		}
 		_ = w.journal.Sync() // noNewJobsReason reports the error
 		w.finishLogs()
+		w.drainIfTmpDeleted()
 		why := w.noNewJobsReason()
 		if why != logged {
 			w.logReady(logged, why)
@@ -318,6 +322,9 @@ func (w *Worker) finishLogs() {
 
 // noNewJobsReason returns the reason why the worker takes no new jobs, or "" if it takes them.
 func (w *Worker) noNewJobsReason() string {
+	if w.shutdown.isCaused(byDeletedTmp) {
+		return ErrTmpDeleted.Error()
+	}
 	if w.isLeaving() {
 		return statustext.Draining
 	}

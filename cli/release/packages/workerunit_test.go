@@ -9,13 +9,37 @@ import (
 
 const submitToLinux = "weir submit --connect weir-cluster/ci.cap --pool linux "
 
-// Under weir's own unit, jobs get the machine's shared paths, and survive its shutdown.
+// Under weir's own unit, jobs survive a clean-up of /tmp, get the machine's shared paths, and survive its shutdown.
 func TestWorkerUnderItsUnit(t *testing.T) {
 	t.Parallel()
 	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
 	c.own.run(sshCommand + "admin@n1 --worker admin@w1 --profile local")
+	checkEmptiedTmp(c.own, c.named["w1"])
 	checkSharedPaths(c.own, c.named["w1"])
 	checkFailureInShutdown(c.own, c.named["w1"])
+}
+
+// checkEmptiedTmp leaves the worker with PrivateTmp, as in the unit of 0.12.0.
+func checkEmptiedTmp(own, worker *machine) {
+	const emptyTmp = "rm -rf /tmp/* /var/tmp/systemd-private-*"
+	const useTmp = submitToLinux + "--network private -- sh -c 'echo built >/tmp/out && cat /tmp/out'"
+	pids := worker.run(showPIDs)
+	worker.run(emptyTmp)
+	own.expect(useTmp, 0, "built\n")
+	worker.expect(showPIDs, 0, pids)
+
+	writeDropIn(worker, "weir-worker", "PrivateTmp=yes")
+	worker.run("systemctl restart weir-worker")
+	own.run("weir pool set linux --attempts 1" + asAdmin)
+	const longBuild = "echo begun; until [ -e /srv/end ]; do sleep 0.1; done"
+	long := strings.TrimSpace(own.run(submitToLinux + "--detach -- sh -c '" + longBuild + "' 2>submit.log"))
+	own.await("weir logs " + long + asAdmin + " | grep -x begun")
+	worker.run(emptyTmp)
+	next := strings.TrimSpace(own.run(submitToLinux + "--detach -- true 2>submit.log"))
+	own.await("weir worker show linux w1" + asAdmin + " | grep 'PrivateTmp was deleted'")
+	worker.run("touch /srv/end")
+	own.run("weir job wait " + long + asAdmin + "; weir job wait " + next + asAdmin + "; weir pool set linux --reset attempts" + asAdmin)
+	worker.expect("journalctl --unit weir-worker", 0, "status=1/FAILURE")
 }
 
 func checkSharedPaths(own, worker *machine) {
