@@ -121,8 +121,8 @@ func capabilityFinishers(
 		if len(req.Pools) == 1 {
 			pool = req.Pools[0]
 		}
-		_, keys, err := capfile.LoadWorkerCapability("--keys-from", keysFrom, pool)
-		return []capfile.Finisher{capfile.WithKeys(keys...)}, err
+		source, keys, err := capfile.LoadWorkerCapability("--keys-from", keysFrom, pool)
+		return []capfile.Finisher{capfile.WithKeys(keys...), capfile.WithTeamsMarkOf(source)}, err
 	case req.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT:
 		pins, err := capfile.PinPools(ctx, e, cl, req.Pools, poolKeys)
 		return []capfile.Finisher{pins}, err

@@ -81,7 +81,11 @@ func deriveKeys(c capability.Capability, from string, o deriveOptions) (capabili
 		return c, err
 	}
 	if o.keysFrom != "" {
-		if _, keys, err = capfile.LoadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
+		var source capability.Capability
+		if source, keys, err = capfile.LoadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
+			return c, err
+		}
+		if c, err = capfile.WithTeamsMarkOf(source)(c); err != nil {
 			return c, err
 		}
 	}

@@ -9,14 +9,30 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
-const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
+const (
+	setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams. " +
+		"Dockerfiles need --teams=false (default: as the pool's worker capability is marked, which is true for a new pool)"
+	teamsMarkHelp = "mark the worker capability, so that weir setup gives the pool's workers --teams; Dockerfiles need --teams=false"
+)
+
+// readTeamsFlag returns what the command line says about --teams.
+func readTeamsFlag(c *cobra.Command) fleet.TeamsFlag {
+	hasTeams, _ := c.Flags().GetBool("teams") // the caller has defined the flag
+	switch {
+	case !c.Flags().Changed("teams"):
+		return fleet.TeamsNotGiven
+	case hasTeams:
+		return fleet.TeamsOn
+	}
+	return fleet.TeamsOff
+}
 
 func newSetup(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "setup", Short: "Set up, extend and upgrade a cluster",
 		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps without ssh. " +
 			"Each command can be repeated.",
-		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
+		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2\n" +
 			"  # Or without ssh. On your machine:\n" +
 			"  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  # As root on each node and worker, with its file from weir-cluster:\n" +
@@ -45,11 +61,13 @@ func newSetupPlan(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  weir setup plan paris=10.0.1.5 dublin=10.0.2.5 warsaw=10.0.3.5 --pool arm",
 		RunE: func(c *cobra.Command, hosts []string) error {
+			o.Teams = readTeamsFlag(c)
 			return fleet.PlanCluster(c.Context(), e, hosts, o)
 		},
 	}
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "new `directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
+	c.Flags().Bool("teams", true, teamsMarkHelp)
 	c.Flags().BoolVar(&o.Finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
 	return c
 }
@@ -95,22 +113,23 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 			"If all nodes are lost, name empty machines at the old addresses, and give a snapshot with --restore. The named nodes become " +
 			"the whole cluster, and workers and clients keep their capabilities. The command refuses while an old node answers. " +
 			"It says what the restore does, and asks whether the old nodes are off.",
-		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
+		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2\n" +
 			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
 			"  weir setup ssh n1 n2 n3 --zone fra=n1 --zone ams=n2 --zone lon=n3\n" +
 			"  weir setup ssh --worker w3\n" +
-			"  weir setup ssh --worker w4 --pool arm\n" +
+			"  weir setup ssh --worker w4 --pool images --teams=false\n" +
 			"  weir setup ssh n1 n2 n3 --restore weir.snap",
 		RunE: func(c *cobra.Command, nodes []string) error {
 			if c.Flags().Changed("restore") && o.Restore == "" {
 				return cmdenv.UsageError("--restore is empty: name a snapshot")
 			}
+			o.Teams = readTeamsFlag(c)
 			return fleet.InstallOverSSH(c.Context(), e, nodes, o, c.Flags().Changed)
 		},
 	}
 	c.Flags().StringArrayVar(&o.Workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
 	c.Flags().StringArrayVar(&o.Zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
-	c.Flags().BoolVar(&o.Teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
+	c.Flags().Bool("teams", false, setupTeamsHelp)
 	c.Flags().StringArrayVar(&o.Packages, "package", nil,
 		"weir's .deb or .rpm `file`; may be repeated for other systems and architectures (default: "+
 			"the package of the other machines, or else this program)")

@@ -27,10 +27,11 @@ func newSetupApply(e *cmdenv.Env) *cobra.Command {
 			"or a configuration that you have edited.\n\n" +
 			"On a node, a backup capability as FILE starts the service weir-backup, which keeps hourly snapshots.",
 		Example: "  weir setup apply n1.setup\n" +
-			"  weir setup apply worker.cap --slots 4 --teams",
+			"  weir setup apply worker.cap --slots 4",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			o.HasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.Worker.Teams
+			o.Teams = readTeamsFlag(c)
+			o.HasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.Teams == fleet.TeamsOn
 			if err := fleet.ApplyFile(c.Context(), e, args[0], o); err != nil {
 				return err
 			}
@@ -40,7 +41,7 @@ func newSetupApply(e *cmdenv.Env) *cobra.Command {
 	}
 	c.Flags().StringVar(&o.Worker.Name, "name", "", "a worker's `name` (default: the host's name)")
 	c.Flags().IntVar(&o.Worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of CPUs, and an extra one for weir exec)")
-	c.Flags().BoolVar(&o.Worker.Teams, "teams", false, setupTeamsHelp)
+	c.Flags().Bool("teams", false, setupTeamsHelp)
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
 	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the service")
 	return c

@@ -34,6 +34,9 @@ const (
 	// ParamPending is "yes" in a worker capability that was made before its cluster. A new worker
 	// then waits until the cluster knows the capability, instead of exiting.
 	ParamPending = "pending"
+	// ParamTeams is "yes" or "no" in the worker capability of a new pool. It says whether weir setup
+	// gives the pool's new workers --teams. The worker itself ignores it, and older capabilities lack it.
+	ParamTeams = "teams"
 	// ParamVia is "balancer" if the addresses are those of load balancers, not of nodes.
 	ParamVia    = "via"
 	viaBalancer = "balancer"
@@ -44,7 +47,7 @@ const (
 
 // shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
 // later version.
-var shown = []string{paramCA, ParamClient, ParamKind, ParamPending, ParamPool, ParamSeal, ParamVia}
+var shown = []string{paramCA, ParamClient, ParamKind, ParamPending, ParamPool, ParamSeal, ParamTeams, ParamVia}
 
 // Capability contains the addresses of a cluster, the pins of its authorities, and a secret that
 // gives access. It is immutable.

@@ -50,10 +50,11 @@ func TestImageRecipes(t *testing.T) {
 	daemon := dockertest.StartBuildKit(t, registry)
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
 	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
-	w.RunAsAdmin("pool", "create", "linux-arm64", "--worker-cap", "arm.cap")
+	w.RunAsAdmin("pool", "create", "images", "--worker-cap", "images.cap", "--teams=false")
+	w.RunAsAdmin("pool", "create", "images-arm64", "--worker-cap", "arm.cap", "--teams=false")
 	w.Must(os.Remove(w.Path("ci.cap")))
-	w.RunAsAdmin("client", "add", "images", "--file", "ci.cap") // with the keys of both pools
-	for name, capability := range map[string]string{pool: "worker.cap", "linux-arm64": "arm.cap"} {
+	w.RunAsAdmin("client", "add", "images", "--file", "ci.cap") // with the keys of all pools
+	for name, capability := range map[string]string{pool: "worker.cap", "images": "images.cap", "images-arm64": "arm.cap"} {
 		w.StartHostWorker(nil, name, w.Path(capability), "--pool", name, "--docker", "buildkit", "--buildkit-addr", daemon.Addr,
 			"--buildkit-root", daemon.Root(), "--dockerfile-min-free", "0", "--allow-push", registry+"/team", "--allow-sandbox")
 		w.WaitForWorker(name, name)

@@ -94,6 +94,13 @@ func TestPoolKeys(t *testing.T) {
 	newer := w.Path("own-newer.cap")
 	w.ok(own, "cap", "derive", own, "--keys-from", held, "--file", newer)
 	w.Must(os.Rename(newer, both))
+	sibling := w.Path("sibling.cap")
+	w.ok(w.AdminFile, "cap", "create", "worker", "--pool", "keys", "--keys-from", held, "--file", sibling)
+	for _, file := range []string{v.workerCap, held, both, sibling} {
+		if text, _ := os.ReadFile(file); !strings.Contains(string(text), "&teams=yes&") {
+			t.Errorf("%s lacks the new pool's mark for teams", file)
+		}
+	}
 	w.Must(mine.Signal(syscall.SIGHUP))
 	a := sealed.wait()
 	w.checkOutputHas(a, "Building on mine\n"+size)

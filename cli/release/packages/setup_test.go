@@ -24,6 +24,9 @@ func readInstallSteps(t *testing.T) (steps []step) {
 	page, err := os.ReadFile("../../../docs/operate/install.md")
 	testenv.Must(t, err)
 	for i, block := range strings.Split(string(page), "```") {
+		if strings.HasPrefix(block, "yaml\n") {
+			continue
+		}
 		on := "own"
 		for line := range strings.Lines(block) {
 			line = strings.TrimSpace(line)

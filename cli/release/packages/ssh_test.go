@@ -21,10 +21,12 @@ const (
 
 // The commands of the operator's manual that add and remove machines.
 const (
-	createCluster = sshCommand + "n1 n2 n3 --worker w1 --worker w2 --teams --package weir_1.2.3_amd64.deb"
+	createCluster = sshCommand + "n1 n2 n3 --worker w1 --worker w2 --package weir_1.2.3_amd64.deb"
 	createSmall   = sshCommand + "n1 n2 n3 --worker n1 --worker n2 --worker n3"
 	addWorker     = sshCommand + "--worker w3"
 	addToPool     = sshCommand + "--worker w4 --pool arm"
+	addImagePool  = sshCommand + "--worker w4 --pool images --teams=false"
+	createImages  = sshCommand + "n1 n2 n3 --worker w1 --pool images --teams=false"
 	addNode       = sshCommand + "n4"
 	replaceNode   = sshCommand + "n3"
 	removeWorker  = "weir setup remove w3"
@@ -39,7 +41,7 @@ func TestManualShowsTheTestedSSHCommands(t *testing.T) {
 	for _, page := range pages {
 		shown = append(shown, regexp.MustCompile("weir setup (ssh|remove) [^`\n]*").FindAllString(readText(t, page), -1)...)
 	}
-	tested := []string{restoreCluster, createForLost, createCluster, createSmall, addWorker, addToPool,
+	tested := []string{restoreCluster, createForLost, createCluster, createSmall, addWorker, addToPool, addImagePool, createImages,
 		removeWorker, addNode, replaceNode, removeNode, replaceNode, createSites, addToZone}
 	if !slices.Equal(shown, tested) {
 		t.Errorf("the manual has %q, and the tests run %q", shown, tested)
@@ -64,14 +66,17 @@ var quirks = map[string]string{
 	"w3": `groupadd -f docker; useradd --system --groups docker weir-build; mkdir /var/lib/weir-worker/.weir-check-1`,
 }
 
-// offerRunc is a script that creates an apt repository with the runc that w2's quirk has moved
-// away. It also makes dpkg look as if it had been interrupted.
-const offerRunc = `mkdir -p /srv/apt/runc/DEBIAN /srv/apt/runc/usr/sbin; cd /srv/apt; cp /root/runc runc/usr/sbin/
-printf 'Package: runc\nVersion: 99\nArchitecture: all\nMaintainer: test\nDescription: runc\n' | tee runc/DEBIAN/control >Packages
-dpkg-deb -Znone --build runc; echo "Filename: runc.deb
-Size: $(stat -c %s runc.deb)
-SHA256: $(sha256sum runc.deb | cut -d ' ' -f 1)" >>Packages
-echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list; touch /var/lib/dpkg/updates/0001`
+// offerProgram returns a script that creates an apt repository with a program that was moved to /root. It also makes
+// dpkg look as if it had been interrupted.
+func offerProgram(name, dir string) string {
+	return fmt.Sprintf(`name=%s dir=%s
+mkdir -p /srv/apt/$name/DEBIAN /srv/apt/$name$dir; cd /srv/apt; cp /root/$name $name$dir/
+printf "Package: $name\nVersion: 99\nArchitecture: all\nMaintainer: test\nDescription: $name\n" | tee $name/DEBIAN/control >Packages
+dpkg-deb -Znone --build $name; echo "Filename: $name.deb
+Size: $(stat -c %%s $name.deb)
+SHA256: $(sha256sum $name.deb | cut -d ' ' -f 1)" >>Packages
+echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list; touch /var/lib/dpkg/updates/0001`, name, dir)
+}
 
 const sshConfig = `Host n1
   User root
@@ -138,7 +143,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	// A repeat installs runc, and restarts only the worker that can now run containers.
 	const describe = "systemctl show --property MainPID weir-server weir-worker weir-backup; cat /etc/weir/*.yaml"
 	before := named["n1"].run(describe) + named["w1"].run(describe)
-	named["w2"].run(offerRunc)
+	named["w2"].run(offerProgram("runc", "/usr/sbin"))
 	own.expect(createCluster, 0, "worker w2 takes command, container, obuilder jobs")
 	for _, other := range []string{"n1", "w1", "w3 --worker n1", "w3 --worker w1"} {
 		own.expect(sshCommand+"--dir other "+other, 2, "belongs to another cluster")

@@ -13,7 +13,7 @@ const submitToLinux = "weir submit --connect weir-cluster/ci.cap --pool linux "
 func TestWorkerUnderItsUnit(t *testing.T) {
 	t.Parallel()
 	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
-	c.own.run(sshCommand + "admin@n1 --worker admin@w1 --profile local")
+	c.own.run(sshCommand + "admin@n1 --worker admin@w1 --profile local --teams=false")
 	checkEmptiedTmp(c.own, c.named["w1"])
 	checkSharedPaths(c.own, c.named["w1"])
 	checkFailureInShutdown(c.own, c.named["w1"])

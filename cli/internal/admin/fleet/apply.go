@@ -32,6 +32,7 @@ import (
 // ApplyOptions are the flags of weir setup apply, which runs as root on the machine that is being set up.
 type ApplyOptions struct {
 	Worker         setup.Worker
+	Teams          TeamsFlag
 	BehindNAT      bool // the machine is the node, although it does not have the node's address itself
 	Wait           time.Duration
 	HasWorkerFlags bool // the command line has --name, --slots or --teams
@@ -79,6 +80,9 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: "+
 				"delete it here, and use worker.cap", file, kind)
 		}
+		teams := o.Teams.decide(o.Worker.Capability, setup.Machine{Root: "/"}.IsNewWorker())
+		o.Worker.Teams = teams == TeamsOn
+		o.Worker.DeclinesTeams = teams == TeamsOff
 		check := func(m setup.Machine) error { return checkWorkerMachine(ctx, m, o.Worker, true) }
 		if err := installMissingProgram(ctx, e, setup.WorkerService, check); err != nil {
 			return err
@@ -241,7 +245,7 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 		return err
 	}
 	if w.Teams && !m.HasTeams() {
-		if err := refuseTeamsGaps(report.Teams.All); err != nil {
+		if err := refuseTeamsGaps(ctx, m, w, report.Teams.All); err != nil {
 			return err
 		}
 	}
@@ -284,10 +288,9 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 }
 
 // adviseOnDockerfiles says how to turn on Dockerfiles, if the machine has Docker and the worker has no such setting.
-// A worker with teams would refuse it.
 func adviseOnDockerfiles(e *cmdenv.Env, m setup.Machine) {
 	engine, _ := m.Setting(setup.WorkerConfig, "docker")
-	if _, err := exec.LookPath("docker"); err == nil && engine == "" && !m.HasTeams() {
+	if _, err := exec.LookPath("docker"); err == nil && engine == "" {
 		e.PrintStatus("Docker is installed, but the worker builds no Dockerfiles: see \"Build Dockerfiles\" in docs/operate/install.md")
 	}
 }
@@ -301,13 +304,6 @@ func inspectMachine(ctx context.Context) (*machine.Report, error) {
 		JobUser: setup.BuildAccount,
 		Kinds:   []string{"command", "sandbox", "obuilder"},
 	})
-}
-
-func refuseTeamsGaps(gaps []string) error {
-	if len(gaps) > 0 {
-		return fmt.Errorf("--teams would not work on this machine: %s", strings.Join(gaps, "; "))
-	}
-	return nil
 }
 
 // explainNoContainers returns why the machine cannot run isolated containers, and how to fix that.

@@ -19,7 +19,11 @@ import (
 // the operator's machine.
 func TakeRemoteStep(ctx context.Context, e *cmdenv.Env, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
-	o := ApplyOptions{Worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, BehindNAT: req.BehindNAT, Wait: req.Wait}
+	o := ApplyOptions{
+		Worker:    setup.Worker{Teams: req.Teams, DeclinesTeams: req.DeclinesTeams, Settings: req.Settings},
+		BehindNAT: req.BehindNAT,
+		Wait:      req.Wait,
+	}
 	switch {
 	case req.Step == setup.StepInstallProgram:
 		return setup.InstallProgram(ctx)
@@ -85,5 +89,5 @@ func checkWorkerMachine(ctx context.Context, m setup.Machine, w setup.Worker, is
 	if _, err := exec.LookPath("slirp4netns"); err != nil && !isInstalled {
 		gaps = slices.DeleteFunc(gaps, func(gap string) bool { return gap == report.Missing[jobkind.PrivateNetwork] })
 	}
-	return refuseTeamsGaps(gaps)
+	return refuseTeamsGaps(ctx, m, w, gaps)
 }

@@ -329,10 +329,30 @@ func (f finisher) createPool(ctx context.Context, admin *client.Client) error {
 	if err != nil {
 		return fmt.Errorf("create pool %s: %w", f.pool, err)
 	}
-	if c, err = capfile.Assemble(made.Worker, c.Token(), []capfile.Finisher{capfile.WithKeys(keys...)}); err != nil {
+	if c, err = capfile.Assemble(made.Worker, c.Token(), []capfile.Finisher{capfile.WithKeys(keys...), capfile.WithTeamsMarkOf(c)}); err != nil {
 		return err
 	}
-	return f.ReportSuccess(c.Save(file), "created pool %s", f.pool)
+	f.PrintStatus("created pool %s", f.pool)
+	f.shareNewPoolKey(keys[0].ID()) // before the save, after which a rerun skips this step
+	return c.Save(file)
+}
+
+// shareNewPoolKey adds the id of a new pool's key to the client's capability, and says how to give it to the other
+// clients. Without that id, a client refuses to send secrets to the pool.
+func (f finisher) shareNewPoolKey(id string) {
+	hasClientFile := hasFile(f.clientFile())
+	if f.pool == f.plan.Pool && !hasClientFile {
+		return // The cluster is new, so all its clients will get the id.
+	}
+	if hasClientFile {
+		if err := changeCapabilityFile(f.clientFile(), capfile.WithPoolKey(f.pool, id)); err != nil {
+			f.PrintStatus("warning: %s has not got the key of pool %s: %v", f.clientFile(), f.pool, err)
+		} else {
+			f.PrintStatus("added the key of pool %s to %s: store that file in CI again", f.pool, f.clientFile())
+		}
+	}
+	f.PrintStatus("other clients need that key to send secrets to pool %s:\n  weir cap derive CLIENT.cap --pool-key %[1]s=%s --file NEW.cap",
+		f.pool, id)
 }
 
 func (f finisher) createClient(ctx context.Context, admin *client.Client) error {

@@ -36,7 +36,8 @@ type InstallOptions struct {
 	Workers, Packages  []string
 	Zones              []string
 	SSHUser            SSHUser
-	Teams, BehindNAT   bool
+	Teams              TeamsFlag
+	BehindNAT          bool
 	Wait               time.Duration
 
 	Restore string // snapshot to restore onto empty nodes, or ""
@@ -130,7 +131,6 @@ type installer struct {
 
 	unlock          func() // nil if the directory is not locked
 	plan            setup.Plan
-	declinesTeams   bool         // the command line has --teams=false
 	isNewPlan       bool         // the plan has not been saved to the directory yet
 	added           []setup.Node // new nodes that the saved plan does not have yet
 	isClusterSilent bool         // the cluster was set up earlier, but no node answers
@@ -209,10 +209,14 @@ func (in *installer) checkMachines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := in.planTeams(files.worker); err != nil {
+		return err
+	}
 	if err := in.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
 		return err
 	}
 	in.learnFromOthers(ctx, open)
+	in.warnOfLostTeams(files.worker)
 	errs = append(errs, in.planSettings(ctx, open))
 
 	// Upload weir to each machine, and let it check that machine.
@@ -266,10 +270,12 @@ func (in *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFi
 }
 
 func (in *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
-	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: in.plan.Teams, Wait: in.Wait}
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Wait: in.Wait}
+	teams := in.decideTeams(m, files.worker)
+	req.Teams = teams == TeamsOn
+	req.DeclinesTeams = teams == TeamsOff
 	if m.becomesWorker() {
 		req.Settings = in.inherited.worker.Settings
-		req.Teams = req.Teams || (in.inherited.worker.Teams && !in.declinesTeams)
 	}
 	return req
 }

@@ -48,15 +48,12 @@ func (in *installer) makePlan(ctx context.Context, nodes []string, isGiven func(
 			return err
 		}
 	}
-	in.declinesTeams = isGiven("teams") && !in.Teams
 	switch in.plan, err = in.dir.readPlan(); {
 	case errors.Is(err, fs.ErrNotExist):
 		err = in.planNewCluster()
 	case err != nil:
 	case isGiven("profile") && in.Profile != in.plan.Profile:
 		err = fmt.Errorf("the cluster of %s has profile %s: leave out --profile, or name a new directory with --dir", in.dir, in.plan.Profile)
-	case in.plan.Teams && in.declinesTeams:
-		err = fmt.Errorf("the workers of %s have --teams: to add one without it, use `weir setup apply`", in.dir)
 	default:
 		if err = in.choosePool(isGiven("pool")); err == nil {
 			err = in.extendPlan(ctx)
@@ -65,7 +62,6 @@ func (in *installer) makePlan(ctx context.Context, nodes []string, isGiven func(
 	if err != nil {
 		return err
 	}
-	in.plan.Teams = in.plan.Teams || in.Teams
 	if err := in.planZones(); err != nil {
 		return err
 	}
@@ -197,6 +193,9 @@ func (in *installer) draftFiles() (files machineFiles, err error) {
 	}
 	if err == nil && !in.isNewPlan {
 		files.worker, err = in.loadPoolCapability()
+	}
+	if err == nil {
+		files.worker, err = in.Teams.markNewPool(files.worker)
 	}
 	files.nodes = map[string]*setup.NodeFile{}
 	for _, m := range in.machines {

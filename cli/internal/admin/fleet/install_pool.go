@@ -161,15 +161,18 @@ func (in *installer) loadPoolCapability() (capability.Capability, error) {
 }
 
 // savePoolCapability saves a new pool's capability before the pool is created in the cluster, so
-// that a rerun after a failure uses the same capability.
+// that a rerun after a failure uses the same capability. That rerun may still change the mark for teams.
 func (in *installer) savePoolCapability() error {
 	file := in.dir.findPoolFile(in.plan, in.Pool)
-	if hasFile(file) {
-		return nil
+	if !hasFile(file) {
+		c, err := in.loadPoolCapability()
+		if err != nil {
+			return err
+		}
+		if err := c.Save(file); err != nil {
+			return err
+		}
 	}
-	c, err := in.loadPoolCapability()
-	if err != nil {
-		return err
-	}
-	return c.Save(file)
+	_, err := in.Teams.markNewPoolFile(file)
+	return err
 }

@@ -2,13 +2,11 @@ package fleet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/protocol/kindname"
 	"github.com/weirbuild/weir/proto/client"
@@ -124,25 +122,4 @@ func (in *installer) describeWorker(w *pb.Worker) {
 	if w.Pause != nil {
 		in.PrintStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
 	}
-}
-
-// checkTeams checks that all workers isolate clients from each other, if the plan has --teams. A
-// worker that does not is an error if the command line names it or has --teams. Otherwise it causes
-// only a warning.
-func (in *installer) checkTeams(workers []*pb.Worker) error {
-	var errs []error
-	for _, w := range workers {
-		keepsClientsApart := w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0
-		if !in.plan.Teams || !w.Connected || keepsClientsApart {
-			continue
-		}
-		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: "+
-			"name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, in.Pool)
-		if in.Teams || in.isNamedWorker(w.Name) {
-			errs = append(errs, err)
-		} else {
-			in.PrintStatus("warning: %v", err)
-		}
-	}
-	return errors.Join(errs...)
 }

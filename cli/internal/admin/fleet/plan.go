@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/credentials/capfile"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/capability"
@@ -28,6 +29,7 @@ import (
 
 type PlanOptions struct {
 	Dir, Pool, Profile string
+	Teams              TeamsFlag
 	Finish             bool
 }
 
@@ -42,6 +44,9 @@ func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptio
 		return err
 	}
 	if err := restoreWorkerFile(e, d, plan); err != nil {
+		return err
+	}
+	if err := markPlannedPool(e, d, o.Teams); err != nil {
 		return err
 	}
 	warnOfUnknownHosts(ctx, e, plan)
@@ -136,6 +141,18 @@ func restoreWorkerFile(e *cmdenv.Env, d clusterDir, plan setup.Plan) error {
 			"If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
 }
 
+// markPlannedPool applies --teams to worker.cap. It warns if the flag comes too late, because the pool exists.
+func markPlannedPool(e *cmdenv.Env, d clusterDir, flag TeamsFlag) error {
+	if flag == TeamsNotGiven || !hasFile(d.workerFile()) {
+		return nil
+	}
+	c, err := flag.markNewPoolFile(d.workerFile())
+	if hasTeams, _ := capfile.ReadTeamsMark(c); err == nil && hasTeams != (flag == TeamsOn) {
+		e.PrintStatus("warning: the pool exists, so %s stays as it is: give --teams=%t to `weir setup apply`", d.workerFile(), flag == TeamsOn)
+	}
+	return err
+}
+
 const caTerm = 10 * 365 * tlsdir.Day
 
 // createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
@@ -180,7 +197,7 @@ func (d clusterDir) createWorkerFile(plan setup.Plan) error {
 }
 
 // newPendingCapability creates the workers' capability before their pool exists. The capability
-// grants no access until weir setup finish registers the hash of its token with the cluster.
+// grants no access until weir setup finish registers the hash of its token with the cluster. It is marked for teams.
 func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capability, error) {
 	key, err := seal.NewKey()
 	if err != nil {
@@ -194,7 +211,10 @@ func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capabili
 			c, err = c.With(name, value)
 		}
 	}
-	return c, err
+	if err != nil {
+		return c, err
+	}
+	return capfile.WithTeamsMark(true)(c)
 }
 
 // warnOfUnknownHosts warns about node host names that do not resolve, to catch typos early. It is

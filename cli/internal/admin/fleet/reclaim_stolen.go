@@ -207,10 +207,16 @@ func (r *reclaimer) createWorkerCapability(ctx context.Context, pool, file strin
 	if err != nil {
 		return err
 	}
+	finishers := []capfile.Finisher{capfile.WithKeys(key)}
+	for _, w := range r.workers {
+		if w.worker.Pool == pool {
+			finishers = append(finishers, capfile.WithTeamsMarkOf(w.settings.Capability))
+		}
+	}
 	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{
 		Kind:  pb.CapabilityKind_CAPABILITY_WORKER,
 		Pools: []string{pool},
-	}, capfile.WithKeys(key))
+	}, finishers...)
 }
 
 // giveWithOwnSettings installs the capability fresh on a worker. It carries over the worker's

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/credentials/capfile"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -122,8 +123,13 @@ func (r *reclaimer) saveWorkers(listed []*pb.Worker) error {
 }
 
 func (r *reclaimer) saveStateAndPlan() error {
+	// The plan's Teams holds only for pools without a mark.
+	unmarked := slices.DeleteFunc(slices.Clone(r.workers), func(w reclaimedWorker) bool {
+		_, isMarked := capfile.ReadTeamsMark(w.settings.Capability)
+		return isMarked
+	})
 	lacksTeams := func(w reclaimedWorker) bool { return !w.settings.HasTeams }
-	r.plan.Teams = len(r.workers) > 0 && !slices.ContainsFunc(r.workers, lacksTeams)
+	r.plan.Teams = len(unmarked) > 0 && !slices.ContainsFunc(unmarked, lacksTeams)
 	return errors.Join(r.saveState(), r.dir.savePlan(r.plan))
 }
 

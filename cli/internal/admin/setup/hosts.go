@@ -164,3 +164,12 @@ func parseSettings(text []byte) (settings map[string]yaml.Node) {
 	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings)
 	return settings
 }
+
+// splitList returns the items of a setting, which is a YAML list or has commas between them.
+func splitList(value yaml.Node) []string {
+	items := strings.FieldsFunc(value.Value, func(r rune) bool { return r == ',' || r == ' ' })
+	for _, item := range value.Content {
+		items = append(items, splitList(*item)...)
+	}
+	return items
+}

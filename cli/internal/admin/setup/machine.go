@@ -84,9 +84,7 @@ func (m Machine) checkConfig(c config) (isEdited bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// If the example is missing, any file other than c.text counts as edited.
-	example, _ := m.readIfExists(examplesDir + "/" + c.name)
-	if len(have) == 0 || string(have) == c.text || bytes.Equal(have, example) {
+	if string(have) == c.text || !m.hasOwnConfig(c.name) {
 		return false, nil
 	}
 	for key, want := range c.required {
@@ -95,6 +93,13 @@ func (m Machine) checkConfig(c config) (isEdited bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// hasOwnConfig reports whether the machine has a configuration file that is neither empty nor the package's example.
+func (m Machine) hasOwnConfig(name string) bool {
+	have, _ := m.readIfExists(configDir + "/" + name)      // checkConfig reports the error
+	example, _ := m.readIfExists(examplesDir + "/" + name) // A machine without the package has no example.
+	return len(have) > 0 && !bytes.Equal(have, example)
 }
 
 // installConfig writes a configuration, unless checkConfig has found an edited one.

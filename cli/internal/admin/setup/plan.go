@@ -44,7 +44,7 @@ type Plan struct {
 
 	Added  []Node `json:"added,omitempty"`  // nodes that were added after the cluster was bootstrapped
 	Others []Node `json:"others,omitempty"` // members in neither Nodes nor Added, such as those added by hand
-	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams, which keeps clients apart
+	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives --teams to all workers whose capability has no mark
 
 	Logins map[string]string `json:"logins,omitempty"` // ssh destinations by node name
 

@@ -93,11 +93,7 @@ func (p Proxy) HasPassword() bool {
 // instead.
 func (p Proxy) PassToJobs(settings string) string {
 	all := parseSettings([]byte(settings))
-	passed := all["pass-env"]
-	names := strings.FieldsFunc(passed.Value, func(r rune) bool { return r == ',' || r == ' ' })
-	for _, item := range passed.Content {
-		names = append(names, item.Value)
-	}
+	names := splitList(all["pass-env"])
 	if p.HasPassword() {
 		// The settings may pass these variables because they come from a machine whose proxy has no
 		// password.
@@ -119,6 +115,45 @@ func (p Proxy) PassToJobs(settings string) string {
 		text.Write(line)
 	}
 	return text.String()
+}
+
+// FindJobProxies returns the variables with a proxy's address that the worker's jobs will get. settings are the
+// extra YAML settings for a new worker.
+func (m Machine) FindJobProxies(ctx context.Context, settings string) map[string]string {
+	variables := m.readServiceProxies(ctx)
+	if machine := m.FindProxy(); m.TakesMachineProxy(ctx) {
+		maps.Copy(variables, machine.Variables)
+		settings = machine.PassToJobs(settings)
+	}
+	if m.hasOwnConfig(WorkerConfig) {
+		text, _ := m.readIfExists(WorkerConfigPath) // checkConfig reports the error
+		settings = string(text)
+	}
+	passed := splitList(parseSettings([]byte(settings))["pass-env"])
+	maps.DeleteFunc(variables, func(name, _ string) bool {
+		return !slices.Contains(passed, name) || strings.EqualFold(name, "no_proxy")
+	})
+	return variables
+}
+
+// TakesMachineProxy reports whether set-up gives the worker the proxy that FindProxy finds. It does so only for a new
+// worker, and only if the operator has not given the service variables.
+func (m Machine) TakesMachineProxy(ctx context.Context) bool {
+	return !m.IsWorker() && (m.HasProxyFile() || !WorkerService.HasOwnVariables(ctx))
+}
+
+// readServiceProxies returns the proxy variables that the worker's unit sets, itself or through files.
+func (m Machine) readServiceProxies(ctx context.Context) map[string]string {
+	// If systemctl fails, assume that the unit sets no variables.
+	assignments, _ := WorkerService.readProperty(ctx, "Environment")
+	files, _ := WorkerService.readProperty(ctx, "EnvironmentFiles")
+	variables := parseProxyVariables([]byte(strings.Join(splitQuoted(assignments), "\n")))
+	for line := range strings.Lines(files) {
+		file, _, _ := strings.Cut(line, " (ignore_errors=")
+		text, _ := m.readIfExists(file) // The service itself reports an unreadable file.
+		maps.Copy(variables, parseProxyVariables(text))
+	}
+	return variables
 }
 
 // InstallProxy gives the worker's service the proxy's variables. With isForCluster, the worker also reaches the

@@ -34,6 +34,8 @@ type Request struct {
 	Teams      bool
 	Settings   string // extra YAML settings for a new worker
 	Wait       time.Duration
+
+	DeclinesTeams bool // see Worker; 0.12.0 ignores it
 }
 
 // Step is a step of setting up a machine.

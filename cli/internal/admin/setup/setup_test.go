@@ -173,13 +173,30 @@ func TestInstallWorkerExtendsOnlyItsOwnConfiguration(t *testing.T) {
 		}
 	}
 
+	declining := Worker{Capability: plain.Capability, DeclinesTeams: true}
+	if wantError(t, m.InstallWorker(declining), ""); m.HasTeams() {
+		t.Error("the worker has declined teams, and keeps them")
+	}
+	wantError(t, newMachine(t, WorkerConfigPath, "connect: "+workerCap+"\nteams: true").InstallWorker(declining), "with `teams: true`")
+
 	edited := strings.ReplaceAll(workerConfig(Worker{Containers: true}).text, "allow-sandbox: true", "allow-sandbox: false")
 	m = newMachine(t, configDir+"/"+WorkerConfig, edited)
-	wantError(t, m.InstallWorker(better), "without `teams: true`")
+	wantError(t, m.InstallWorker(better), "add --teams=false")
 	better.Teams = false
 	wantError(t, m.InstallWorker(better), "")
 	if got, _ := m.Setting(WorkerConfig, "allow-sandbox"); got != "false" {
 		t.Errorf("the operator has turned containers off, and allow-sandbox is %q", got)
+	}
+}
+
+func TestWorkerIsNewUntilSetUpOrRun(t *testing.T) {
+	if !newMachine(t).IsNewWorker() || !newMachine(t, workerCap, "x").IsNewWorker() {
+		t.Error("a machine with at most a capability is no new worker")
+	}
+	for _, file := range []string{WorkerConfigPath, WorkerState + "/instance-key"} {
+		if newMachine(t, workerCap, "x", file, "x").IsNewWorker() {
+			t.Errorf("a worker with %s is new", file)
+		}
 	}
 }
 

@@ -27,6 +27,8 @@ type Worker struct {
 	Teams      bool
 	Containers bool   // the machine can run isolated containers
 	Settings   string // extra settings, as YAML
+
+	DeclinesTeams bool // a worker that has teams loses them; otherwise it keeps them, even if Teams is false
 }
 
 func workerConfig(w Worker) config {
@@ -84,6 +86,13 @@ func (m Machine) IsWorker() bool {
 	return err == nil
 }
 
+// IsNewWorker reports whether the machine has yet to become a worker. That is also so if the operator has only put the
+// capability into its place.
+func (m Machine) IsNewWorker() bool {
+	hasNeverRun := m.checkNoData(WorkerState, "worker") == nil
+	return !m.IsWorker() || (hasNeverRun && !m.hasOwnConfig(WorkerConfig))
+}
+
 // HasTeams reports whether the worker's configuration sets "teams: true". Such a worker checks by
 // itself that the machine supports teams.
 func (m Machine) HasTeams() bool {
@@ -96,7 +105,7 @@ type workerChange struct {
 	have       capability.Capability // the machine's current capability; zero if it has none
 	config     config
 	isEdited   bool
-	isExtended bool // an unedited configuration is rewritten to enable containers or teams
+	isExtended bool // an unedited configuration is rewritten to enable containers, or to change teams
 }
 
 func (m Machine) planWorker(w Worker) (c workerChange, err error) {
@@ -121,7 +130,7 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	}
 	if old, ok := m.readUneditedWorker(); ok && cmp.Or(w.Name, old.Name) == old.Name && cmp.Or(w.Slots, old.Slots) == old.Slots {
 		now := old
-		now.Teams = old.Teams || w.Teams
+		now.Teams = (old.Teams || w.Teams) && !w.DeclinesTeams
 		now.Containers = old.Containers || w.Containers
 		c.config = workerConfig(now)
 		c.isExtended = c.config.text != workerConfig(old).text
@@ -132,6 +141,13 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	}
 	c.config = workerConfig(w)
 	c.isEdited, err = m.checkConfig(c.config)
+	switch {
+	case c.isEdited && w.Teams && !m.HasTeams():
+		err = fmt.Errorf("%w. To keep the worker without teams, add --teams=false", err)
+	case c.isEdited && w.DeclinesTeams && m.HasTeams():
+		err = fmt.Errorf("%s has settings of its own, with `teams: true`: edit it and restart weir-worker, or leave out --teams=false",
+			WorkerConfigPath)
+	}
 	return c, err
 }
 

@@ -104,6 +104,9 @@ func WithPins(pins []pin) Finisher {
 	}
 }
 
+// WithPoolKey is WithPins for the key of one pool.
+func WithPoolKey(pool, id string) Finisher { return WithPins([]pin{{pool, id}}) }
+
 // PinPools returns a Finisher that adds the key ids of the given pools (all pools if none is given)
 // to a new submit capability. The ids that the user gives in named take precedence over those that
 // the cluster reports.
