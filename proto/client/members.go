@@ -125,11 +125,10 @@ func (m *members) scheduleRefresh(idleToo bool) {
 }
 
 // closeFormer closes the unconnected nodes whose addresses no longer belong to a member, so that
-// they are not dialed again. The caller holds mu.
+// they are not dialed again. A node with an open call stays until a later refresh. The caller holds mu.
 func (m *members) closeFormer() {
 	for addr, n := range m.dialed {
-		if !slices.Contains(m.addrs, addr) && !n.isConnected() {
-			_ = n.conn.Close() // no call is using this connection
+		if !slices.Contains(m.addrs, addr) && !n.isConnected() && n.conn.CloseIfUnused() {
 			delete(m.dialed, addr)
 		}
 	}

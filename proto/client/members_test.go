@@ -4,9 +4,12 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
@@ -129,5 +132,50 @@ func TestRemovedNodeDoesNotHideMembers(t *testing.T) {
 	// A real node takes seconds to refuse. Two refusals are needed, and a busy machine may add some.
 	if refused := refusals.Load(); refused >= calls/2 {
 		t.Errorf("the removed node got %d of %d calls", refused, calls)
+	}
+}
+
+// A removed node that stops takes no new calls, so its connection is idle while its last calls go on.
+func TestFormerMemberKeepsItsOpenCalls(t *testing.T) {
+	t.Parallel()
+	begun, answer := make(chan struct{}), make(chan struct{})
+	former := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
+		close(begun)
+		<-answer
+		return &pb.SubmitReply{Job: 7}, nil
+	}}
+	c := newCluster(t, nodeAnsweringWithJob(1), former)
+	m := c.clientAt(t, Options{Remembered: []string{former.addr}}, c.nodes[0].addr).pool.members
+	n := m.memberNodes()[0]
+	submit := func() error {
+		_, err := pb.NewJobServiceClient(n.conn).Submit(m.pool.outgoingContext(t.Context()), &pb.SubmitRequest{})
+		return err
+	}
+	isKept := func() bool {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.closeFormer()
+		return m.dialed[former.addr] != nil
+	}
+	submitted := make(chan error, 1)
+	go func() { submitted <- submit() }()
+	testenv.Receive(t, begun)
+
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(former.server.GracefulStop)
+	n.conn.WaitForStateChange(t.Context(), connectivity.Ready)
+	m.replaceMembers([]*pb.Member{{Address: c.nodes[0].addr, Leader: true}})
+	if !isKept() {
+		t.Error("the connection was closed during a call")
+	}
+	close(answer)
+	testenv.Must(t, testenv.Receive(t, submitted))
+
+	if isKept() {
+		t.Error("the unused connection was kept")
+	}
+	if err := submit(); !changedNothing(err) || !canTryOtherNode(err) {
+		t.Errorf("a call that had already chosen the node is not sent again: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/network/spread"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -225,6 +226,9 @@ func changedNothing(err error) bool {
 		return true
 	}
 	if _, ok := errors.AsType[*foreignError](err); ok {
+		return true
+	}
+	if errors.Is(err, spread.ErrClosedAsUnused) {
 		return true
 	}
 	switch Reason(err) {

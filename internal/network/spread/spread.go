@@ -31,7 +31,11 @@ type Conn struct {
 	opened time.Time      // when Redial or DialBeside last opened a connection
 	conns  []*countedConn // in the order in which they were opened; Close closes them
 	closed bool
+	unused bool // CloseIfUnused has closed it
 }
+
+// ErrClosedAsUnused is the error of a call that begins after CloseIfUnused. Such a call has sent nothing.
+var ErrClosedAsUnused = status.Error(codes.Unavailable, "the connection was closed just before the call")
 
 // countedConn is a connection and the number of its open calls.
 type countedConn struct {
@@ -84,6 +88,9 @@ func (c *Conn) acquireConn() (*countedConn, error) {
 			l.calls++
 			return l, nil
 		}
+	}
+	if c.unused {
+		return nil, ErrClosedAsUnused
 	}
 	if c.closed {
 		return nil, status.Error(codes.Canceled, "the connection was closed")
@@ -202,6 +209,25 @@ func (c *Conn) Close() error {
 	}
 	c.closing.Wait()
 	return errors.Join(errs...)
+}
+
+// CloseIfUnused closes all connections unless a call is open, and reports whether it has. The state
+// does not show that: a connection whose server is stopping is idle while its last calls go on.
+func (c *Conn) CloseIfUnused() bool {
+	c.mu.Lock()
+	if slices.ContainsFunc(c.conns, func(l *countedConn) bool { return l.calls > 0 }) {
+		c.mu.Unlock()
+		return false
+	}
+	c.unused = true
+	c.closed = true
+	for _, l := range c.conns {
+		l.retired = true
+	}
+	c.closeRetired()
+	c.mu.Unlock()
+	c.closing.Wait()
+	return true
 }
 
 // Connect starts connecting.

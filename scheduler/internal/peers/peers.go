@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"time"
@@ -130,40 +131,40 @@ func (s *Set) Run(ctx context.Context) error {
 	}
 }
 
+// pruneConnections closes the connections to former members. One with an open call stays for now, since
+// a forwarded call would end as if its client had cancelled it. The lock is not held while a connection
+// is closed, because that can take seconds if a peer does not answer.
 func (s *Set) pruneConnections() {
-	kept := map[target]bool{}
-	for _, m := range s.Members() {
-		kept[target{m.Name, m.Address}] = true
-		kept[target{address: m.Address}] = true
-	}
-	_ = s.closeConnsExcept(kept) // their calls fail; the peers are gone
-}
-
-// closeConnsExcept closes and forgets connections. It does not hold the lock while it closes them,
-// because that can take seconds if a peer does not answer.
-func (s *Set) closeConnsExcept(kept map[target]bool) (err error) {
-	var unused []*spread.Conn
+	members := s.Members()
 	s.mu.Lock()
-	for to, c := range s.conns {
-		if !kept[to] {
-			unused = append(unused, c)
+	former := maps.Clone(s.conns)
+	s.mu.Unlock()
+	for _, m := range members {
+		delete(former, target{m.Name, m.Address})
+		delete(former, target{address: m.Address})
+	}
+	for to, c := range former {
+		if c.CloseIfUnused() {
+			s.mu.Lock()
 			delete(s.conns, to)
 			delete(s.lines, to)
+			s.mu.Unlock()
 		}
 	}
-	s.mu.Unlock()
-	for _, c := range unused {
-		err = errors.Join(err, c.Close())
-	}
-	return err
 }
 
 // Close ends every connection; calls in progress fail.
-func (s *Set) Close() error {
+func (s *Set) Close() (err error) {
 	s.mu.Lock()
 	s.closed = true
+	conns := s.conns
+	s.conns = nil
+	clear(s.lines)
 	s.mu.Unlock()
-	return s.closeConnsExcept(nil)
+	for _, c := range conns {
+		err = errors.Join(err, c.Close())
+	}
+	return err
 }
 
 func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {

@@ -101,10 +101,16 @@ func TestConnections(t *testing.T) {
 		t.Errorf("after the peer came back: %v", err)
 	}
 
+	// A call that is open when its peer leaves the cluster runs to its end.
+	open, err := byID.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, pb.Membership_Status_FullMethodName)
+	testenv.Must(t, err)
 	members = nil
 	set.pruneConnections()
-	if _, err := client.Status(ctx, &pb.StatusRequest{}); err == nil {
-		t.Error("the connection to a former member is open")
+	testenv.Must(t, errors.Join(open.SendMsg(&pb.StatusRequest{}), open.CloseSend(), open.RecvMsg(&pb.NodeStatus{})))
+
+	set.pruneConnections()
+	if _, err := client.Status(ctx, &pb.StatusRequest{}); !errors.Is(err, spread.ErrClosedAsUnused) {
+		t.Errorf("a call to a former member: %v", err)
 	}
 	if err := set.Close(); err != nil {
 		t.Error(err)
