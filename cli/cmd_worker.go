@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/isolation"
+	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -94,10 +95,16 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 
 // checkClientNames returns an error for an invalid client name. The check is here because the
 // worker's packages cannot import the naming rules in fsm.
-func checkClientNames(flag string, names []string) error {
+func checkClientNames(flag string, names logins.Clients) error {
+	if names.NamesAll() {
+		if len(names) > 1 {
+			return fmt.Errorf("--%s has both '*', which names all clients, and other names: give only one of the two", flag)
+		}
+		return nil
+	}
 	for _, name := range names {
 		if err := fsm.ValidateName("client", name); err != nil {
-			return fmt.Errorf("--%s takes names separated by commas: %w", flag, err)
+			return fmt.Errorf("--%s takes names separated by commas, or '*': %w", flag, err)
 		}
 	}
 	return nil

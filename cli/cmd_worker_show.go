@@ -61,6 +61,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	if w.Connected {
 		t.Row("clients", health.DescribeIsolation(w))
 	}
+	for _, login := range w.ClientIsolation.GetUnusedLogins() {
+		ui.ShowWrapped(t, "not lent", login)
+	}
 	t.Row("jobs", fmt.Sprintf("%d running, in %d of %d slots", w.Running, w.UsedSlots, w.Slots))
 	if w.ExtraSlots > 0 {
 		t.Row("extra slots", fmt.Sprintf("%d, only for weir exec and weir shell", w.ExtraSlots))

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/proto/seal"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Config holds all settings of a worker.
@@ -51,16 +52,16 @@ type Config struct {
 	// Tuning.
 	Grace           time.Duration
 	DrainWait       time.Duration
-	LogLimit        int64         // bytes of a job's log; 0: only the pool's limit applies
-	SpoolLimit      int64         // bytes of all logs that the cluster does not have yet
-	GitCacheLimit   int64         // bytes of all git clones; 0: no limit
-	CacheLimit      int64         // bytes of all job caches that are not in use; 0: no limit
-	GitCredentials  string        // a file; empty: none
-	GitClients      []string      // clients that may use the worker's git credentials; nil: all
-	RegistryClients []string      // clients that may use the worker's registry logins; nil: all
-	MinFree         int64         // free bytes on disk that are needed to start a job; 0: no minimum
-	HealthCheck     time.Duration // interval between health checks; 0: no checks
-	HealthCommand   string        // a program; empty: none
+	LogLimit        int64          // bytes of a job's log; 0: only the pool's limit applies
+	SpoolLimit      int64          // bytes of all logs that the cluster does not have yet
+	GitCacheLimit   int64          // bytes of all git clones; 0: no limit
+	CacheLimit      int64          // bytes of all job caches that are not in use; 0: no limit
+	GitCredentials  string         // a file; empty: none
+	GitClients      logins.Clients // may use the git logins of the worker's user; with nil, all may still use GitCredentials
+	RegistryClients logins.Clients // may use the worker's registry logins
+	MinFree         int64          // free bytes on disk that are needed to start a job; 0: no minimum
+	HealthCheck     time.Duration  // interval between health checks; 0: no checks
+	HealthCommand   string         // a program; empty: none
 	MetricsListen   string
 	MetricsPages    []string // NAME=URL
 	LogLevel        string
@@ -157,12 +158,12 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials,
 		"absolute path of a `file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; "+
 			"all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
-	fs.StringSliceVar(&c.GitClients, "git-credentials-for", c.GitClients,
-		"only jobs of these `clients` are fetched with the worker's git credentials, ssh keys and client certificates; "+
-			"separate them with commas, or give '' for none (default: all)")
-	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients,
+	fs.StringSliceVar((*[]string)(&c.GitClients), "git-credentials-for", c.GitClients,
+		"only jobs of these `clients` are fetched with the worker's git credentials, ssh keys, client certificates and Kerberos tickets; "+
+			"separate them with commas, or give '*' for all (default: none, but all may use --git-credentials)")
+	fs.StringSliceVar((*[]string)(&c.RegistryClients), "registry-logins-for", c.RegistryClients,
 		"only jobs of these `clients` pull images with the worker's registry logins; "+
-			"separate them with commas, or give '' for none (default: all)")
+			"separate them with commas, or give '*' for all, which Dockerfiles need (default: none)")
 	fs.Var((*bytesize.Size)(&c.MinFree), "min-free",
 		"start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
 	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -138,7 +137,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	task.MayRepeat = g.MayRepeat
 	task.EarlierFailure = g.EarlierFailure
 	task.DefaultPlatform = h.cfg.Platform
-	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
+	task.HasWorkerLogins = h.cfg.RegistryClients.IsList() && h.cfg.RegistryClients.Includes(g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}

@@ -102,7 +102,7 @@ func (w *Worker) openExecutors(build Build) (*builtExecutors, error) {
 		AddPlatform:      func(name string) { w.platforms |= jobkind.PlatformFeature(name) },
 		ReportGit:        w.reportGit,
 		SetHealthCommand: func(run func(context.Context) error) { healthCommand = run },
-		ReportIsolation:  func(gaps []string) { built.isolation = &pb.ClientIsolation{Gaps: gaps} },
+		ReportIsolation:  func(i *pb.ClientIsolation) { built.isolation = i },
 	})
 	if err != nil {
 		return nil, err

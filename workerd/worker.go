@@ -59,8 +59,8 @@ type Env struct {
 	// this machine. A label that the operator set wins.
 	Feature func(name string)
 	// ReportIsolation tells the cluster the ways in which the worker fails to isolate clients from
-	// each other. An empty list means that it isolates them.
-	ReportIsolation func(gaps []string)
+	// each other. It also names the logins that no client may use.
+	ReportIsolation func(*pb.ClientIsolation)
 	// ReportResources tells the cluster what the worker can give to jobs.
 	ReportResources func(*pb.WorkerResources)
 	// AddPlatform tells the cluster that containers can run as one of jobkind.ContainerPlatforms.

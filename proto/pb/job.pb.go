@@ -4784,7 +4784,8 @@ func (x *WorkerResources) GetStepLimits() *Limits {
 // ClientIsolation says whether a worker keeps the jobs of different clients apart.
 type ClientIsolation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gaps          []string               `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"` // reasons why clients are not isolated; empty: they are isolated
+	Gaps          []string               `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"`                                     // reasons why clients are not isolated; empty: they are isolated
+	UnusedLogins  []string               `protobuf:"bytes,2,rep,name=unused_logins,json=unusedLogins,proto3" json:"unused_logins,omitempty"` // logins of the worker's user that no client may use, each with the flag that lends it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4822,6 +4823,13 @@ func (*ClientIsolation) Descriptor() ([]byte, []int) {
 func (x *ClientIsolation) GetGaps() []string {
 	if x != nil {
 		return x.Gaps
+	}
+	return nil
+}
+
+func (x *ClientIsolation) GetUnusedLogins() []string {
+	if x != nil {
+		return x.UnusedLogins
 	}
 	return nil
 }
@@ -5802,9 +5810,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0fWorkerResources\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x03R\vmemoryBytes\x120\n" +
 	"\vstep_limits\x18\x02 \x01(\v2\x0f.weir.v1.LimitsR\n" +
-	"stepLimits\"%\n" +
+	"stepLimits\"J\n" +
 	"\x0fClientIsolation\x12\x12\n" +
-	"\x04gaps\x18\x01 \x03(\tR\x04gaps\"6\n" +
+	"\x04gaps\x18\x01 \x03(\tR\x04gaps\x12#\n" +
+	"\runused_logins\x18\x02 \x03(\tR\funusedLogins\"6\n" +
 	"\x0eMissingFeature\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"D\n" +

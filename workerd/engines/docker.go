@@ -94,7 +94,7 @@ func (es *Engines) openDocker(env workerd.Env) (Executors, error) {
 		Metrics:          docker.NewMetrics(env.Registerer),
 		CacheKey:         es.cfg.CacheKey(),
 		WorkerLoginDir:   logins.WorkerDir(),
-		AreLoginsLimited: es.cfg.RegistryClients != nil,
+		AreLoginsLimited: !es.cfg.RegistryClients.NamesAll(),
 	})
 	if err != nil {
 		return nil, err

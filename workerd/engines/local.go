@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Types that are used to build with the engine that OpenLocal returns.
@@ -46,7 +47,8 @@ type LocalConfig struct {
 // OpenLocal opens an OBuilder engine for builds that a user starts on this machine. Unlike a worker's
 // engine, it accepts base images from local files.
 func OpenLocal(ctx context.Context, local LocalConfig) (*LocalEngine, error) {
-	c := linux.Config{Dir: local.Dir, Store: local.Store, Local: true, FastSync: local.FastSync}
+	c := linux.Config{Dir: local.Dir, Store: local.Store, Local: true, FastSync: local.FastSync,
+		LoginClients: logins.Clients{logins.All}} // the user builds with the user's own logins
 	for _, text := range local.Mirrors {
 		m, err := fetch.ParseMirror(text)
 		if err != nil {

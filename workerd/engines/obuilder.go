@@ -108,7 +108,7 @@ func (es *Engines) openContainers(env workerd.Env) error {
 	}
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
-		Limits: es.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: es.cfg.RegistryClients != nil,
+		Limits: es.limits, Trash: env.Trash, Runtime: o.runtime, LoginClients: es.cfg.RegistryClients,
 		MakesRoom: o.minFree > 0, Log: o.log,
 		Protections: runc.Protections{
 			UserNamespace: es.protections[isolation.UserNamespace],

@@ -10,8 +10,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/isolation"
+	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -45,9 +47,15 @@ func (es *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
 	if es.isolation.JobUIDs.Len() == 0 && es.runsJobsOnHost() {
 		es.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.AllSlots())
 	}
-	for _, clients := range []*[]string{&cfg.GitClients, &cfg.RegistryClients} {
+	if cfg.GitClients.NamesAll() {
+		errs = append(errs, errors.New("--teams lends no login to all clients: replace '*' in --git-credentials-for with names, or remove it"))
+	}
+	if cfg.RegistryClients.NamesAll() {
+		errs = append(errs, errors.New("--teams lends no login to all clients: replace '*' in --registry-logins-for with names, or remove it"))
+	}
+	for _, clients := range []*logins.Clients{&cfg.GitClients, &cfg.RegistryClients} {
 		if *clients == nil {
-			*clients = []string{}
+			*clients = logins.Clients{}
 		}
 	}
 	return errors.Join(errs...)
@@ -68,8 +76,9 @@ func (es *Engines) reportIsolation(env workerd.Env) error {
 		return misconfig.Errorf("--teams: this worker cannot keep clients apart: %s; "+
 			"change that, or give each team a pool of its own", strings.Join(gaps, "; "))
 	}
+	unused := es.reportUnusedLogins(env.Logger)
 	if env.ReportIsolation != nil {
-		env.ReportIsolation(gaps)
+		env.ReportIsolation(&pb.ClientIsolation{Gaps: gaps, UnusedLogins: unused})
 	}
 	return nil
 }
@@ -114,7 +123,8 @@ func (es *Engines) listIsolationGaps() (gaps []string) {
 	// A FROM line can use an image that another client has pulled, without asking the registry.
 	// Docker and Podman find the stored image by its name, and BuildKit by its digest.
 	add(es.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")
-	add(es.cfg.GitClients == nil, "git-credentials-for is not set")
-	add(es.cfg.RegistryClients == nil && es.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")
+	add(es.cfg.GitClients.NamesAll(), "git-credentials-for names all clients")
+	add(es.cfg.GitClients == nil && es.cfg.GitCredentials != "", "all clients use git-credentials, since git-credentials-for is not set")
+	add(es.cfg.RegistryClients.NamesAll() && es.allowsKind("sandbox", "obuilder"), "registry-logins-for names all clients")
 	return append(gaps, es.engineGaps...)
 }

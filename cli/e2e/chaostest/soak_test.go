@@ -201,6 +201,8 @@ func (w *world) startSoakWorker(name string) {
 	by := w.machineCommand(name)
 	if *hasReleasedWorkers {
 		by = append(by, "sh", "-c", "exec '"+releasedProgram()+`' "$@"`) // This build's program becomes $0.
+	} else { // The last release lends its key without being told, and refuses '*'.
+		flags = append(flags, "--git-credentials-for", "*")
 	}
 	w.workers[name] = w.StartHostWorker(by, name, w.Path(capFile), flags...)
 }

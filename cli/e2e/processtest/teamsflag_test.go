@@ -46,6 +46,8 @@ func TestTeamsFlag(t *testing.T) {
 		"--pass-env DOCKER_HOST":  "the engine of DOCKER_HOST",
 		"--custom say=/bin/echo":  "custom jobs always have the host's network",
 		"--custom say=/bin/none":  "install the program",
+		"--git-credentials-for *": "replace '*' in --git-credentials-for with names",
+		"--registry-logins-for *": "replace '*' in --registry-logins-for with names",
 		"--git-credentials /none": "name those that may with --git-credentials-for",
 	} {
 		args := append([]string{"worker", "--connect", workerCap, "--state-dir", weirtest.PublicDir(t) + "/w",
@@ -82,9 +84,14 @@ func TestWorkerLoginsAreOnlyForNamedClients(t *testing.T) {
 		w.checkAnswer(w.weir(who, "submit", "--pool", "linux", "--obuilder", spec), code, says...)
 	}
 	loggedIn, flags := []string{"env", "DOCKER_CONFIG=" + dir}, []string{"--allow-sandbox", "--allow-obuilder", "--obuilder-min-free", "0"}
-	forAll := w.startWorker(loggedIn, "linux", "w1", workerCap, 1, flags...)
+	forAll := w.startWorker(loggedIn, "linux", "w1", workerCap, 1, append(flags, "--registry-logins-for", "*")...)
 	check(bob, 0)
 	w.Must(forAll.Stop())
+
+	forNone := w.startWorker(loggedIn, "linux", "w1", workerCap, 1, flags...)
+	check(bob, 1, "registry-logins-for") // although the image is stored
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "show", "linux", "w1"), 0, "not lent", "the login for 127.0.0.1")
+	w.Must(forNone.Stop())
 
 	w.startWorker(loggedIn, "linux", "w1", workerCap, 1, append(flags, "--registry-logins-for", "ann")...)
 	check(bob, 1, "registry-logins-for") // although the image is stored

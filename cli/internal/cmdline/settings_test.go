@@ -106,8 +106,8 @@ func TestEmptyListClearsADefault(t *testing.T) {
 	}
 }
 
-// Leaving --git-credentials-for unset allows all clients, so an empty list must never be read as
-// unset.
+// Leaving --git-credentials-for unset lets all clients use --git-credentials, so an empty list must
+// never be read as unset.
 func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 	const key, variable = "git-credentials-for: ", "WEIR_GIT_CREDENTIALS_FOR="
 	for setting, wantAll := range map[string]bool{

@@ -14,6 +14,7 @@ const (
 	maxMissingName     = 64 // characters
 	maxMissingReason   = 400
 	maxIsolationGaps   = 16
+	maxUnusedLogins    = 16
 )
 
 // clipMissing limits the number and length of the missing features that a worker reports. It
@@ -25,7 +26,7 @@ func clipMissing(reported []*pb.MissingFeature) (kept []*pb.MissingFeature) {
 	return kept
 }
 
-// clipIsolation limits the number and length of the client isolation gaps that a worker reports.
+// clipIsolation limits the number and length of the client isolation gaps and unused logins that a worker reports.
 func clipIsolation(reported *pb.ClientIsolation) *pb.ClientIsolation {
 	if reported == nil {
 		return nil
@@ -33,6 +34,9 @@ func clipIsolation(reported *pb.ClientIsolation) *pb.ClientIsolation {
 	kept := &pb.ClientIsolation{}
 	for _, gap := range reported.Gaps[:min(len(reported.Gaps), maxIsolationGaps)] {
 		kept.Gaps = append(kept.Gaps, clipLine(gap, maxMissingReason))
+	}
+	for _, login := range reported.UnusedLogins[:min(len(reported.UnusedLogins), maxUnusedLogins)] {
+		kept.UnusedLogins = append(kept.UnusedLogins, clipLine(login, maxMissingReason))
 	}
 	return kept
 }

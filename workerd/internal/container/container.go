@@ -234,6 +234,9 @@ type Fetcher interface {
 	// CheckAccess returns a *jobfault.Failure unless the logins can fetch REF@DIGEST. It may cache
 	// a success, and then does not notice that a login has been revoked. FindPrivateDigest does notice.
 	CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error
+	// WithholdsLogin reports whether the machine has a login for an image's registry, or for a mirror of
+	// it, that the job may not use.
+	WithholdsLogin(ctx context.Context, ref string, l *logins.Set) bool
 }
 
 // MissingTagError means that the registry itself has answered that it lacks a tag, and not a mirror or a proxy.

@@ -27,6 +27,8 @@ type access struct {
 	indirect bool     // git uses a proxy or a client certificate, so only git can probe servers
 
 	certificate bool // git has a client certificate
+
+	lacksCredentialsFile bool // git may not read Config.Credentials
 }
 
 // These variables are passed to git unchanged. The worker's own probes of servers also honour

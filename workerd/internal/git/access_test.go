@@ -69,7 +69,7 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 			host, port, home))
 	write(t, home+"/with-command", "[core]\n\tsshCommand = ssh -F ~/config\n")
 	for _, variable := range []string{"GIT_SSH_COMMAND=ssh -F ~/config", "GIT_CONFIG_GLOBAL=" + home + "/with-command"} {
-		b := newConfiguredFixture(t, Config{Env: []string{"HOME=" + home, variable}})
+		b := newConfiguredFixture(t, Config{Env: []string{"HOME=" + home, variable}, Clients: allClients})
 		b.tags = true
 		dir, _ := b.mustCheckout(t, "git@forge:"+r.bare, commit)
 		wantFile(t, dir, "lib/a.bin", "a file")

@@ -220,7 +220,7 @@ func (c *clone) ensureCreated(ctx context.Context) error {
 	if err == nil && !ok {
 		err = errors.New(errorLine(output))
 	}
-	if err == nil && c.rights == workerRights {
+	if err == nil && c.rights.isWorkers() {
 		err = os.WriteFile(filepath.Join(made, publicMark), nil, 0o600)
 	}
 	if err == nil {

@@ -183,6 +183,9 @@ func troubleOf(cause fault) outage.Trouble {
 
 const authorityHint = " (if the server has a private certificate authority, name it in the worker's SSL_CERT_FILE)"
 
+const certificateHint = " (the worker sends its client certificate only for the clients in --git-credentials-for, " +
+	"and not with a job's own credentials)"
+
 // refusedError returns the failure for a repository that the server does not offer.
 func (c *clone) refusedError(output string) error {
 	why := explainFault(output)
@@ -193,6 +196,9 @@ func (c *clone) refusedError(output string) error {
 	}
 	if strings.Contains(why, "certificate") {
 		why += authorityHint
+	}
+	if c.withholdsCertificate() && classifyFault(output) != faultUntrusted {
+		why += certificateHint
 	}
 	return newFailure("this worker cannot read %s: %s", c.url, why)
 }

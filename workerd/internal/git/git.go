@@ -114,7 +114,7 @@ func (s *Source) gitEnvironment(c command) []string {
 		allowed = gitaddress.Transports
 		settings = append(settings, access.settings...)
 		servers = append(slices.Clone(access.env), "GIT_SSH_COMMAND="+access.ssh)
-		if s.credentials != "" && c.access == nil {
+		if s.credentials != "" && !access.lacksCredentialsFile {
 			settings = append(settings, credentialHelper(s.credentials))
 		}
 	}

@@ -54,6 +54,13 @@ func (s *Source) openLogin(r *Request) (closeLogin func(), err error) {
 // withoutCredentials returns a copy of the worker's access without anything that logs in to servers
 // as the worker. Logins for proxies are kept.
 func (a *access) withoutCredentials() *access {
+	own := a.withoutUserLogins()
+	own.lacksCredentialsFile = true
+	return own
+}
+
+// withoutUserLogins is like withoutCredentials, but keeps the file that the operator has given to weir.
+func (a *access) withoutUserLogins() *access {
 	own := *a
 	own.ssh = `sh -c 'echo "ssh needs a key, and this job has none for that server" >&2; exit 255' ssh`
 	own.env = slices.DeleteFunc(slices.Clone(a.env), isCertificateSetting)

@@ -117,7 +117,7 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 			return newFailure("the server in .lfsconfig: %s", err)
 		}
 		if usesSSH(server) && c.rights != workerRights && !isSameServer(c.url, server) {
-			return newFailure("the server in .lfsconfig needs an ssh key, and this job has none for it")
+			return newFailure("the server in .lfsconfig cannot be read: %s", c.refuseSSH(ctx))
 		}
 		cmd.ssh = cmd.ssh || usesSSH(server)
 		cmd.settings = append(cmd.settings, "lfs.url="+server)

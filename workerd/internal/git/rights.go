@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // Client identifies the client whose job needs a checkout.
@@ -26,11 +27,13 @@ type Client struct {
 }
 
 // rights says whose credentials a clone is fetched with. Each kind of rights has separate clones,
-// so data fetched with some credentials never reaches a job that lacks them.
+// so data fetched with some credentials never reaches a job that lacks them. Only workerRights and fileRights
+// share theirs, since a worker never has both, and confirmAccess asks the server about what the other has fetched.
 type rights int
 
 const (
 	workerRights rights = iota // the worker's credentials, if it has any
+	fileRights                 // only the file of Config.Credentials, if there is one; no login of the worker's user
 	noRights                   // no credentials, for clients that may not use the worker's
 	jobRights                  // the job's own credentials
 )
@@ -41,23 +44,16 @@ func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	switch {
 	case r.Client.Credentials != nil && (r.login == nil || isSameServer(r.login.url, r.URL)):
 		return jobRights, fmt.Sprintf("\njob %q", r.Client.Scope)
-	case s.clients == nil || (r.Client.Name != "" && slices.Contains(s.clients, r.Client.Name)):
+	case s.clients.Includes(r.Client.Name):
 		return workerRights, ""
+	case s.clients == nil:
+		return fileRights, ""
 	}
 	return noRights, "\nanonymous"
 }
 
-// describeClients formats Config.Clients for the log. Client names have no spaces, so "all clients"
-// and "no client" cannot be mistaken for one.
-func describeClients(clients []string) string {
-	switch {
-	case clients == nil:
-		return "all clients"
-	case len(clients) == 0:
-		return "no client"
-	}
-	return strings.Join(clients, ",")
-}
+// isWorkers reports whether the rights are the worker's, or a part of them.
+func (r rights) isWorkers() bool { return r == workerRights || r == fileRights }
 
 var defaultPorts = map[string]string{"https": "443", "http": "80", "ssh": "22"}
 
@@ -78,13 +74,36 @@ func (c *clone) prepareAccess(ctx context.Context, r Request) (err error) {
 	case c.rights == jobRights:
 		c.ownAccess, err = c.makeJobAccess(ctx, r.login)
 		c.loginHash = sha256.Sum256(r.Client.Credentials)
-	case c.rights == noRights && usesSSH(c.url):
-		err = newFailure("this worker cannot read %s: ssh needs a key, and %s", c.url, c.explainLogin())
+	case c.rights != workerRights && usesSSH(c.url):
+		err = newFailure("this worker cannot read %s: %s", c.url, c.refuseSSH(ctx))
+	case c.rights == fileRights:
+		c.ownAccess = c.access.withoutUserLogins()
 	case c.rights == noRights:
 		c.ownAccess = c.access.withoutCredentials()
 	}
 	return err
 }
+
+// refuseSSH says why a job has no key for an ssh server. If this worker has no list of clients, the job moves
+// as after a refused key, since another worker may lend its own.
+func (c *clone) refuseSSH(ctx context.Context) string {
+	if c.rights == jobRights {
+		return "ssh needs a key, and this job has none for that server"
+	}
+	if c.rights == fileRights {
+		outage.NoteLackOfAccess(ctx)
+	}
+	return "ssh needs a key, and " + notLentAdvice
+}
+
+const notLentAdvice = "this client may not use the worker's credentials (weir worker --git-credentials-for): " +
+	"give the job its own (weir submit --git-credentials)"
+
+// sendsCertificate reports whether the clone's git commands have a client certificate.
+func (c *clone) sendsCertificate() bool { return c.access.certificate && c.rights == workerRights }
+
+// withholdsCertificate reports whether the worker has a client certificate that the clone's git commands lack.
+func (c *clone) withholdsCertificate() bool { return c.access.certificate && c.rights != workerRights }
 
 // runGit runs git with the clone's rights.
 func (c *clone) runGit(ctx context.Context, cmd command) (output string, ok bool, err error) {
@@ -98,13 +117,15 @@ func (c *clone) explainLogin() string {
 	case jobRights:
 		return "the job's git credentials do not open it"
 	case noRights:
-		return "this client may not use the worker's credentials (weir worker --git-credentials-for): " +
-			"give the job its own (weir submit --git-credentials)"
+		return notLentAdvice
+	case fileRights:
+		return "the worker has no credentials for it (weir worker --git-credentials), and lends its user's logins only to " +
+			"the clients in --git-credentials-for: give the job its own (weir submit --git-credentials)"
 	}
 	return "the worker has no credentials for it (weir worker --git-credentials): give the job its own (weir submit --git-credentials)"
 }
 
-// publicMark is a file that marks a clone with workerRights as public. It is removed once
+// publicMark is a file that marks a clone with the worker's rights as public. It is removed once
 // credentials are used for the clone. Clones of earlier releases do not have it.
 const publicMark = "weir-public"
 
@@ -117,7 +138,7 @@ const publicMarkVariable = "WEIR_PUBLIC_MARK"
 func (c *clone) guardPublicMark(cmd *command) error {
 	mark := cmp.Or(cmd.publicMark, filepath.Join(c.bare, publicMark))
 	cmd.env = append(cmd.env, publicMarkVariable+"="+mark)
-	if !cmd.ssh && !c.access.certificate {
+	if !cmd.ssh && !c.sendsCertificate() {
 		// Over HTTP, the credential helper removes the mark. ssh and client certificates log in
 		// without it, so for them the mark is removed below.
 		return nil
@@ -131,14 +152,14 @@ func (c *clone) guardPublicMark(cmd *command) error {
 // isPublic reports whether everything in the clone was fetched without credentials.
 func (c *clone) isPublic() bool {
 	_, err := os.Stat(filepath.Join(c.bare, publicMark))
-	return c.rights == noRights || (c.rights == workerRights && err == nil)
+	return c.rights == noRights || (c.rights.isWorkers() && err == nil)
 }
 
 // confirmAccess asks the server whether the job may read a clone that is not public. That is needed
 // because credentials can be revoked, and a job may bring wrong ones. If the server asks for no
 // login, the clone is public from then on. The clone is locked.
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
-	mayLackLogin := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate
+	mayLackLogin := c.rights.isWorkers() && !usesSSH(c.url) && !c.sendsCertificate()
 	mayBePublic := mayLackLogin && !c.recall().needsLogin
 	answered := r.Tags || c.admitted // if the job needs tags, listServerRefs has already asked the server
 	hasNothingToLearn := answered && !mayBePublic

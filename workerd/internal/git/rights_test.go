@@ -4,10 +4,14 @@ package git
 
 import (
 	"bytes"
+	"crypto/tls"
+	"encoding/pem"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"os/user"
@@ -16,6 +20,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
@@ -23,6 +28,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 const sesame = "open sesame: 100%"
@@ -30,6 +38,8 @@ const sesame = "open sesame: 100%"
 var (
 	ann = Client{Name: "ann", Scope: "client/ann/1", Credentials: []byte("robot:" + sesame + "\n")}
 	bob = Client{Name: "bob", Scope: "client/bob/1"}
+
+	allClients = logins.Clients{logins.All}
 )
 
 func (c Client) with(credentials []byte) Client {
@@ -40,13 +50,13 @@ func (c Client) with(credentials []byte) Client {
 // requireLogin makes the server refuse paths that contain word, unless the request has the password
 // sesame. It returns a counter of the requests with that password.
 func (s *server) requireLogin(word string) *atomic.Int64 {
-	next, logins := s.before.Load(), new(atomic.Int64)
+	next, count := s.before.Load(), new(atomic.Int64)
 	if next == nil {
 		next = new(http.HandlerFunc(s.answer))
 	}
 	s.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password == sesame {
-			logins.Add(1)
+			count.Add(1)
 		} else if strings.Contains(r.URL.Path, word) {
 			w.Header().Set("WWW-Authenticate", "Basic")
 			http.Error(w, "who are you?", http.StatusUnauthorized)
@@ -54,7 +64,7 @@ func (s *server) requireLogin(word string) *atomic.Int64 {
 		}
 		(*next)(w, r)
 	})))
-	return logins
+	return count
 }
 
 // newLoginFixture returns a fixture whose jobs see no .git, so that only their rights make them ask a server.
@@ -276,10 +286,65 @@ func TestJobKeyReplacesTheWorkersKeys(t *testing.T) {
 	b.mustCheckout(t, "behind:"+r.bare, commit)
 	b.wantRefused(t, bob.with(otherKey), "Permission denied", url, commit)
 	wantNowhere(t, strings.Split(string(jobKey), "\n")[3], b.dir, b.work)
+
+	b.clients = nil // The clone that the worker's key has fetched is still there.
+	b.wantRefused(t, ann.with(nil), "--git-credentials-for", url, commit)
+	b.client = bob.with(jobKey)
+	b.mustCheckout(t, "behind:"+r.bare, commit)
+}
+
+func TestJobWithSSHAddressMovesUnlessThereIsAList(t *testing.T) {
+	for _, clients := range []logins.Clients{nil, {}, {"ann"}} {
+		b := newLoginFixture(t, Config{Clients: clients})
+		b.client = bob
+		watch := new(outage.Watch)
+		_, _, err := b.checkout(outage.WithWatch(t.Context(), watch), "git@forge.test:app.git", strings.Repeat("a", 40))
+		wantFailure(t, err, "--git-credentials-for")
+		if moves := watch.LacksAccess(); moves != (clients == nil) {
+			t.Errorf("with the clients %#v, the job moves: %v", clients, moves)
+		}
+	}
+}
+
+// The server's refusal comes during the handshake with TLS 1.2, and after it with TLS 1.3.
+func TestClientCertificateIsOnlyForNamedClients(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	ca, err := mtls.NewAuthority("test", time.Hour)
+	testenv.Must(t, err)
+	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "worker", Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
+	testenv.Must(t, err)
+	dir := t.TempDir()
+	testenv.Must(t, pair.Save(dir+"/cert.pem", dir+"/key.pem"))
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		s := newServer(t)
+		secure := httptest.NewUnstartedServer(http.HandlerFunc(s.serve))
+		secure.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
+		secure.Config.ErrorLog = log.New(io.Discard, "", 0)
+		secure.StartTLS()
+		t.Cleanup(secure.Close)
+		public := s.repo(t, "public")
+		s.URL = secure.URL
+		private := s.repo(t, "private")
+		commit, open := private.commitAndPush("a", "1"), public.commitAndPush("a", "2")
+		write(t, dir+"/ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
+		env := []string{"SSL_CERT_FILE=" + dir + "/ca.pem", "GIT_SSL_CERT=" + dir + "/cert.pem", "GIT_SSL_KEY=" + dir + "/key.pem"}
+		b := newLoginFixture(t, Config{Env: env, Clients: allClients})
+		b.wantAdmitted(t, bob, private.url, commit)
+		b.wantAdmitted(t, bob, public.url, open)
+
+		b.clients = nil
+		b.outage.Limit = time.Minute
+		fetches := s.fetches.Load()
+		b.wantRefused(t, bob, "requires a client certificate", private.url, commit)
+		b.wantAdmitted(t, bob, public.url, open)
+		if s.fetches.Load() != fetches {
+			t.Error("a stored commit was fetched again")
+		}
+	}
 }
 
 func TestStartLogsWhoMayUseCredentials(t *testing.T) {
-	for want, clients := range map[string][]string{`"all clients"`: nil, `"no client"`: {}, `"ann,bob"`: {"ann", "bob"}} {
+	for want, clients := range map[string][]string{`"all clients"`: allClients, `"no client"`: nil, `"ann,bob"`: {"ann", "bob"}} {
 		var log strings.Builder
 		newLoginFixture(t, Config{Clients: clients, Log: hclog.New(&hclog.LoggerOptions{Output: &log})})
 		if !strings.Contains(log.String(), "clients="+want) {

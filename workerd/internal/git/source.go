@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -33,8 +34,8 @@ type Config struct {
 	// checkCredentials.
 	Credentials string
 	// Clients names the clients whose jobs may use the worker's credentials, ssh keys and client
-	// certificates. If it is nil, all clients may.
-	Clients []string
+	// certificates. If it is nil, all clients may use Credentials, and none may use the rest.
+	Clients logins.Clients
 	Limit   int64         // total size of all unused clones, in bytes; 0: no limit
 	Outage  outage.Waiter // waits for unavailable git servers
 	Log     hclog.Logger  // nil: nothing is logged
@@ -84,7 +85,7 @@ type Source struct {
 
 	authorities  []byte // see bundleAuthorities
 	credentials  string
-	clients      []string
+	clients      logins.Clients
 	logins       atomic.Uint64 // number of job logins opened so far
 	outage       outage.Waiter
 	history      *outage.History
@@ -139,8 +140,10 @@ func New(ctx context.Context, c Config) (*Source, error) {
 			return nil, err
 		}
 	}
-	s.log.Info("who may use the worker's git credentials, "+
-		"ssh keys and client certificates (--git-credentials-for)", "clients", describeClients(s.clients))
+	s.log.Info("who may use the worker's ssh keys and client certificates (--git-credentials-for)", "clients", s.clients.String())
+	if s.credentials != "" && s.clients == nil {
+		s.log.Info("all clients may use --git-credentials, since --git-credentials-for is not set")
+	}
 	git, err := exec.LookPath("git")
 	if err != nil {
 		return nil, misconfig.Errorf("find git: %w; install git %s or later", err, minGitVersion)

@@ -106,7 +106,7 @@ func TestAsSomebodyOverSSH(t *testing.T) {
 	if url == "" {
 		t.Skip("TestOverSSH runs it")
 	}
-	b := newFixture(t)
+	b := newConfiguredFixture(t, Config{Clients: allClients})
 	t.Logf("commands run in a %s", b.runner.Mode)
 	dir, _ := b.mustCheckout(t, url, os.Getenv(sshCommit))
 	wantFile(t, dir, "file", "over ssh")

@@ -74,7 +74,7 @@ func startForge(t *testing.T, options ...string) forge {
 }
 
 func (f forge) newWorker(t *testing.T, sshOptions string) *fixture {
-	b := newLoginFixture(t, Config{Env: []string{"GIT_SSH_COMMAND=ssh -F " + f.dir + "/config " + sshOptions}})
+	b := newLoginFixture(t, Config{Env: []string{"GIT_SSH_COMMAND=ssh -F " + f.dir + "/config " + sshOptions}, Clients: allClients})
 	b.outage.Limit, b.tags = outage.DefaultLimit, true
 	return b
 }

@@ -48,6 +48,9 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 		isDown = isUnavailable(err)
 		return err
 	}
+	if c.withholdsCertificate() {
+		try = c.refuseWithoutCertificate(try)
+	}
 	c.hasWaitedForLFS = false
 	err = c.outageWaiter().Do(ctx, c.out, try)
 	if errors.Is(err, errLFSWaitOver) { // The checkout may not need the missing files.
@@ -159,7 +162,24 @@ func (c *clone) probeDirectly(ctx context.Context) error {
 	case "git":
 		return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
 	}
-	return outage.ProbeHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
+	return outage.ProbeHTTP(ctx, c.serverName(), c.probedPage())
+}
+
+// refuseWithoutCertificate makes a try fail for good if the server requires a client certificate. git's
+// messages do not tell that from a broken connection.
+func (c *clone) refuseWithoutCertificate(try func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		err := try(ctx)
+		_, wouldWait := errors.AsType[*outage.Error](err)
+		if wouldWait && c.parsedAddress().Transport == "https" && outage.NeedsCertificate(ctx, c.probedPage()) {
+			return newFailure("this worker cannot read %s: the server requires a client certificate%s", c.url, certificateHint)
+		}
+		return err
+	}
+}
+
+func (c *clone) probedPage() string {
+	return strings.TrimSuffix(c.url, "/") + "/info/refs?service=git-upload-pack"
 }
 
 // probeSSH connects to the address that the ssh program would use, unless it uses a jump host or

@@ -23,6 +23,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Options tune the demo.
@@ -136,7 +137,9 @@ func (d *demo) setUp(ctx context.Context) error {
 	if d.submitCap, err = addClient(ctx, cl); err != nil {
 		return err
 	}
-	flags := []string{"--pool", poolName, "--slots", "2", "--allow-command", "--pass-env", "PATH"}
+	flags := []string{"--pool", poolName, "--slots", "2", "--allow-command", "--pass-env", "PATH",
+		// The only client is the user, who expects the machine's own logins and /tmp.
+		"--git-credentials-for", logins.All, "--registry-logins-for", logins.All, "--isolate=false"}
 	if os.Geteuid() == 0 {
 		if _, err := user.Lookup("nobody"); err != nil {
 			return fmt.Errorf("weir dev runs as root, so builds need another user: %w", err)

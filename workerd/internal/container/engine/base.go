@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/platform"
-	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -59,21 +58,18 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	if err := s.Log.WriteNote("(from %s)", r.Ref); err != nil {
 		return Base{}, err
 	}
-	kind := "base"
-	if s.areLoginsLimited {
-		// Store these images under separate ids. An image that was fetched before the machine's
-		// logins were limited to some jobs may have needed such a login.
-		kind = "public base"
-	}
 	var err error
 	if r.privateTag, err = s.askForPrivateTag(ctx, r); err != nil {
 		return Base{}, err
 	}
 	var base Base
-	if r.privateTag.digest != "" {
-		base, err = s.obtainPrivateBase(ctx, r)
-	} else {
-		base, err = s.obtainBase(ctx, kind, r)
+	switch {
+	case r.privateTag.digest != "":
+		base, err = s.obtainGrantedBase(ctx, privateKind, r, s.checkAccess)
+	case s.areLoginsLimited: // These ids have only images that were fetched without a login.
+		base, err = s.obtainBase(ctx, "public base", r)
+	default:
+		base, err = s.obtainGrantedBase(ctx, "base", r, s.checkPublicAccess)
 	}
 	if err == nil {
 		err = base.applyPlatform(r)
@@ -85,45 +81,6 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		err = s.Log.WriteNote("[%s]", other)
 	}
 	return base, err
-}
-
-// privateKind is the kind of the images that need a job's login.
-const privateKind = "private base"
-
-// askForPrivateTag checks the job's login for an image. The answer has no digest if the image is not private.
-func (s *Session) askForPrivateTag(ctx context.Context, r ImageRequest) (answer tagAnswer, err error) {
-	answer.asked = time.Now()
-	answer.digest, err = s.fetcher.FindPrivateDigest(ctx, r.Ref, r.Logins, s.Log)
-	if _, isMissing := errors.AsType[*container.MissingTagError](err); isMissing && r.isForContainer && !r.isPinned() {
-		if id, last := s.lastResolved(ComputeID(addPlatformToKind(privateKind, r.Platform), r.Ref)); id != "" {
-			return answer, describeDeletedTag(r.Ref, last.Image)
-		}
-	}
-	return answer, err
-}
-
-// obtainPrivateBase returns an image that needs a login. Such images are stored under ids that jobs
-// without a login never look up. The stored image may have been fetched with another login, perhaps
-// before its tag was moved, so the registry must confirm that this job may access that exact
-// digest.
-func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, error) {
-	name, _, isPinned := strings.Cut(r.Ref, "@")
-	for {
-		base, err := s.obtainBase(ctx, privateKind, r)
-		if err != nil {
-			return Base{}, err
-		}
-		if err = s.fetcher.CheckAccess(ctx, name, base.Digest, r.Logins, s.Log); err == nil {
-			return base, nil
-		}
-		if _, isDenied := errors.AsType[*jobfault.Failure](err); !isDenied || isPinned || r.Pull {
-			return Base{}, err
-		}
-		if err := s.Log.WriteNote("[the registry does not grant the stored image to this job: resolving %s again]", r.Ref); err != nil {
-			return Base{}, err
-		}
-		r.Pull = true
-	}
 }
 
 // obtainBase finds a stored image or fetches it. kind goes into the image's id, which keeps private

@@ -27,7 +27,7 @@ type Config struct {
 	Fetcher container.Fetcher
 	Metrics prometheus.Registerer // nil: none
 
-	AreLoginsLimited bool // the fetcher uses the machine's registry logins only for some jobs
+	AreLoginsLimited bool // the operator has listed the clients that may use the machine's registry logins
 
 	// MakesRoom lets a step remove old results if the disk is short for what it writes: see Step.Writes.
 	MakesRoom bool

@@ -31,6 +31,9 @@ type result struct {
 	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
 	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image, or this fallback was for one job
 
+	// IsPublic is set once the registry has granted a base image without a login: see checkPublicAccess.
+	IsPublic bool `json:"public,omitempty"`
+
 	// SkippedIndexes has, for each ImageRequest.Platform, the digest of the tag's last index that lacked the platform.
 	SkippedIndexes map[platform.Name]string `json:"skippedIndexes,omitempty"`
 

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/google/go-containerregistry/pkg/authn"
@@ -84,6 +85,35 @@ func (f *Fetcher) hasPrivateLogin(ctx context.Context, repo name.Repository, l *
 	return err == nil && keys != authn.Anonymous, err
 }
 
+// WithholdsLogin implements container.Fetcher. A login that cannot be read counts too.
+func (f *Fetcher) WithholdsLogin(ctx context.Context, ref string, l *logins.Set) bool {
+	if _, _, isLocal := localRef(ref); isLocal || !f.cfg.IsKeychainLimited || l.HasWorkerLogins() {
+		return false
+	}
+	parsed, err := name.ParseReference(ref)
+	if err != nil {
+		return false
+	}
+	repos := []name.Repository{parsed.Context()}
+	for _, m := range f.cfg.Mirrors {
+		if mirror, err := name.NewRegistry(m.Host); err == nil && m.Registry == registryName(parsed) {
+			repos = append(repos, mirror.Repo(parsed.Context().RepositoryStr()))
+		}
+	}
+	return slices.ContainsFunc(repos, func(repo name.Repository) bool {
+		keys, err := f.findWorkerLogin(ctx, repo, nil)
+		return err != nil || keys != authn.Anonymous
+	})
+}
+
+// explainWithheldLogin returns a suffix for a message about a registry's refusal; "" if the worker's login would not be used anyway.
+func (f *Fetcher) explainWithheldLogin(ctx context.Context, ref string, l *logins.Set) string {
+	if parsed, err := name.ParseReference(ref); err != nil || l.Knows(parsed.Context()) || !f.WithholdsLogin(ctx, ref, l) {
+		return ""
+	}
+	return "; the worker has a login for this registry, but --registry-logins-for does not name this client"
+}
+
 // CheckAccess implements container.Fetcher. It downloads the manifest and the configuration, which
 // are verified by their digests, and the first byte of each layer.
 func (f *Fetcher) CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error {
@@ -124,7 +154,7 @@ func checkLayers(ctx context.Context, img v1.Image) error {
 // recordDownload remembers that a login has just fetched an image, so that CheckAccess need not ask
 // the registry again.
 func (f *Fetcher) recordDownload(ctx context.Context, ref, digest string, l *logins.Set) {
-	if l == nil {
+	if l == nil && !f.cfg.IsKeychainLimited { // no one will ask
 		return
 	}
 	if g, err := f.computeGrant(ctx, ref, digest, l); err == nil {

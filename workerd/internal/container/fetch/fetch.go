@@ -240,10 +240,11 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 	case errors.As(err, &away): // Secrets are already masked in the text of an outage.Error.
 		return fmt.Errorf("fetch image %s: %w", ref, away)
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
-		return jobfault.Failed("image %s does not exist in its registry: check the name and the tag%s", ref, explainLogins(ref, l))
+		return jobfault.Failed("image %s does not exist in its registry: check the name and the tag%s%s",
+			ref, explainLogins(ref, l), f.explainWithheldLogin(ctx, ref, l))
 	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
 		if why := explainLogins(ref, l); why != "" {
-			return jobfault.Failed("image %s: the registry denied access%s", ref, why)
+			return jobfault.Failed("image %s: the registry denied access%s%s", ref, why, f.explainWithheldLogin(ctx, ref, l))
 		}
 		if parsed, err := name.ParseReference(ref); err == nil && l.Knows(parsed.Context()) {
 			return jobfault.Failed("image %s: the registry denied access to the job's login: check the name, and the secret %s", ref, logins.Secret)
@@ -251,7 +252,7 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 		if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
 			return jobfault.Failed("image %s: the registry denied access: "+
 				"check the name, give the job a login (--secret %s:FILE), "+
-				"or add its client to the worker's registry-logins-for", ref, logins.Secret)
+				"or give the worker a login and name this client in its --registry-logins-for", ref, logins.Secret)
 		}
 		return jobfault.Failed("image %s: the registry denied access: "+
 			"check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)

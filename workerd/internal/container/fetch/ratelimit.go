@@ -27,7 +27,8 @@ const (
 type rateLimitTransport struct {
 	next  http.RoundTripper
 	log   io.Writer
-	pause outage.Pause // without its times
+	pause outage.Pause                 // without its times
+	hint  func(context.Context) string // returns what to add to the log's line
 }
 
 func (t rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -44,8 +45,8 @@ func (t rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if wait <= 0 {
 			wait = pause
 		}
-		if _, err := fmt.Fprintf(t.log, "%s answered that it gets too many requests (429); trying again in %v\n",
-			r.URL.Host, wait.Round(time.Second)); err != nil {
+		if _, err := fmt.Fprintf(t.log, "%s answered that it gets too many requests (429); trying again in %v%s\n",
+			r.URL.Host, wait.Round(time.Second), t.hint(r.Context())); err != nil {
 			return nil, err
 		}
 		if err := t.sleepUntil(r.Context(), began, time.Now().Add(wait)); err != nil {

@@ -38,7 +38,8 @@ func (f *Fetcher) connectOrigin(ctx context.Context, ref name.Reference, l *logi
 		return f.connectRegistry(ctx, ref, l, f.network, log)
 	}
 	pause := outage.Pause{Waiter: f.newWait(ref.Name(), ref, l).Waiter, Service: (&registry{ref: ref}).serviceName()}
-	return f.connectRegistry(ctx, ref, l, rateLimitTransport{f.network, log, pause}, log)
+	hint := func(ctx context.Context) string { return f.explainWithheldLogin(ctx, ref.Name(), l) }
+	return f.connectRegistry(ctx, ref, l, rateLimitTransport{f.network, log, pause, hint}, log)
 }
 
 // connectRegistry logs in to a registry. It tries the job's own logins first.
@@ -63,12 +64,17 @@ func (f *Fetcher) connectRegistry(
 	return r, nil
 }
 
-// findLogin returns the login for a repository. The lookup may run a credential helper, which
-// go-containerregistry cannot stop, so findLogin waits for it only for a limited time.
-func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins.Set) (keys authn.Authenticator, err error) {
+// findLogin returns the login that a job may use for a repository.
+func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins.Set) (authn.Authenticator, error) {
 	if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
 		return l.Resolve(repo)
 	}
+	return f.findWorkerLogin(ctx, repo, l)
+}
+
+// findWorkerLogin returns the worker's login for a repository, unless l has one. The lookup may run a credential
+// helper, which go-containerregistry cannot stop, so findWorkerLogin waits for it only for a limited time.
+func (f *Fetcher) findWorkerLogin(ctx context.Context, repo name.Repository, l *logins.Set) (keys authn.Authenticator, err error) {
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration",
 		outage.AnswerTimeout, func(ctx context.Context) (err error) {
 			keys, err = syncs.Await(ctx, func() (authn.Authenticator, error) {

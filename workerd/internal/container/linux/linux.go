@@ -29,6 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerstore"
 	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 	"github.com/weirbuild/weir/workerd/internal/trash"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Kinds of stores.
@@ -55,7 +56,7 @@ type Config struct {
 	Trash     *trash.Bin // deletes discarded trees in the background; nil: at once
 	Metrics   prometheus.Registerer
 
-	AreLoginsLimited bool // only some jobs may use the machine's registry logins
+	LoginClients logins.Clients // whose jobs may use the machine's registry logins
 
 	MakesRoom bool         // a step may remove old results if the disk is short
 	Log       hclog.Logger // needed only with MakesRoom
@@ -121,13 +122,13 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	}
 	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
-			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.AreLoginsLimited,
+			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.LoginClients.IsList(),
 			MakesRoom: c.MakesRoom, Log: c.Log,
 			Fetcher: fetch.New(fetch.Config{
 				Mirrors:           c.Mirrors,
 				RedirectTargets:   c.Redirects,
 				Keychain:          authn.DefaultKeychain,
-				IsKeychainLimited: c.AreLoginsLimited,
+				IsKeychainLimited: !c.LoginClients.NamesAll(),
 				Outages:           outage.Waiter{History: history},
 				Local:             c.Local,
 				Layers:            e.layers,

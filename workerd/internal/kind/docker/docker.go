@@ -37,7 +37,7 @@ type Config struct {
 	CacheKey  []byte        // a secret shared by the pool's workers that makes cache names unguessable; nil: clients can guess them
 
 	WorkerLoginDir   string // directory of the config.json with the worker's registry logins; "": none
-	AreLoginsLimited bool   // only some clients may use the worker's logins
+	AreLoginsLimited bool   // not all clients may use the worker's logins
 }
 
 // Executor runs Docker jobs.

@@ -18,7 +18,7 @@ import (
 func (e *Executor) explainWithheldLogins(job *pb.DockerJob) string {
 	switch {
 	case e.cfg.AreLoginsLimited: // no Dockerfile gets them, since any other Dockerfile could then use the pulled image
-		return "a worker with --registry-logins-for lends its own logins to no Dockerfile"
+		return "the worker lends its own logins to Dockerfiles only with --registry-logins-for '*'"
 	case e.cfg.Engine.PushesInBuild() && (job.GetPush() != "" || job.GetCacheTo() != ""):
 		return "with buildkitd, the worker lends its own logins to no job that pushes an image or a cache"
 	}

@@ -26,7 +26,7 @@ func testWorkerLogins(b *fixture) {
 	lending, limited := b.withWorkerLogins(config, false), b.withWorkerLogins(config, true)
 	job := inlineJob("FROM " + b.registry.host + "/" + base + "\nRUN echo on a private base | tee /what\n")
 
-	limited.mustFail(nil, job, advice+"; a worker with --registry-logins-for lends")
+	limited.mustFail(nil, job, advice+"; the worker lends its own logins to Dockerfiles only with --registry-logins-for '*'")
 	lending.mustBuild(nil, job, "on a private base\n")
 	if !b.config.Engine.PushesInBuild() {
 		job.Squash = true // with the classic builder, if there is buildx
