@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -67,6 +68,8 @@ type Config struct {
 	Except      []string // names of protections
 	JobUIDs     UIDRange
 	SharedPaths []string
+
+	flag *pflag.Flag // --isolate
 }
 
 // FlagNames names the flags of AddFlags, for the help text.
@@ -75,7 +78,9 @@ const FlagNames = "isolate isolate-except job-uids shared-path"
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.Isolate, "isolate", false,
-		"keep jobs apart from each other and from this machine, with each protection that works here; weir worker check lists them")
+		"keep jobs apart from each other and from this machine, with each protection that works here; weir worker check lists them "+
+			"(default: only tmp and ipc, if the worker is root; false: none)")
+	c.flag = f.Lookup("isolate")
 	f.StringSliceVar(&c.Except, "isolate-except", nil, "turn off these `protections` of --isolate: "+listNames())
 	f.Var(&c.JobUIDs, "job-uids",
 		"unused user and group ids, as `FIRST-LAST`, at least one for each slot: "+
@@ -113,10 +118,10 @@ func (c *Config) Check(slots int, labels []string) error {
 		}
 	}
 	if !c.Isolate && len(c.Except) > 0 {
-		errs = append(errs, errors.New("--isolate-except needs --isolate, without which all protections are off: add --isolate"))
+		errs = append(errs, errors.New("--isolate-except needs --isolate: add it, or turn off all protections with --isolate=false alone"))
 	}
 	if !c.Isolate && len(c.SharedPaths) > 0 {
-		errs = append(errs, errors.New("--shared-path needs --isolate, without which jobs share all paths: add --isolate"))
+		errs = append(errs, errors.New("--shared-path needs --isolate: add it, with --isolate-except userns,seccomp if containers shall stay as they are"))
 	}
 	switch {
 	case c.JobUIDs.Len() == 0:
@@ -128,8 +133,21 @@ func (c *Config) Check(slots int, labels []string) error {
 	return errors.Join(errs...)
 }
 
-// Wants reports whether the flags ask for a protection.
-func (c *Config) Wants(name string) bool { return c.Isolate && !slices.Contains(c.Except, name) }
+// Wants reports whether the flags, or their defaults, ask for a protection.
+func (c *Config) Wants(name string) bool {
+	if c.Isolate {
+		return !slices.Contains(c.Except, name)
+	}
+	// The other protections would break builds that work in Docker or OCluster, such as opam's packages.
+	return (name == Tmp || name == IPC) && c.usesDefaults()
+}
+
+// usesDefaults reports whether the worker has the protections that need no --isolate. A worker that is
+// not root gets none, since its jobs are its own user and could reach each other anyway.
+func (c *Config) usesDefaults() bool {
+	isUnset := c.flag != nil && !c.flag.Changed
+	return isUnset && runtime.GOOS == "linux" && os.Geteuid() == 0
+}
 
 // Set holds the protections that are on, by their names.
 type Set map[string]bool
@@ -140,14 +158,16 @@ type Set map[string]bool
 func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) (on Set, whyOff map[string]error) {
 	on = Set{}
 	whyOff = map[string]error{}
-	if !c.Isolate && runtime.GOOS != "linux" {
+	switch {
+	case c.Isolate:
+	case runtime.GOOS != "linux":
 		log.Warn("jobs are not isolated, which needs Linux: all clients of the pool must trust each other")
-		return on, whyOff
-	}
-	if !c.Isolate {
+	case c.usesDefaults():
+		log.Warn("jobs are not fully isolated: they can reach more of this machine than they need; " +
+			"set --isolate unless all clients of the pool trust each other")
+	default:
 		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; " +
 			"set --isolate unless all clients of the pool trust each other")
-		return on, whyOff
 	}
 	for _, p := range Protections {
 		if !c.Wants(p.Name) || !p.AppliesTo(kinds) {

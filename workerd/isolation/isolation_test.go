@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -69,8 +70,14 @@ func TestOnlyWorkingProtectionsAreChosen(t *testing.T) {
 	probes = map[string]func(context.Context, string) error{
 		Tmp: works, User: works, IPC: func(context.Context, string) error { return errors.New("no such namespace") },
 	}
+	byDefault, defaultWarning := "", "set --isolate"
+	if runtime.GOOS == "linux" && os.Geteuid() == 0 {
+		byDefault, defaultWarning = "tmp", "no such namespace"
+	}
 	for _, c := range []struct{ flags, kind, on, warning string }{
-		{"", "command", "", "set --isolate"},
+		{"", "command", byDefault, defaultWarning},
+		{"", "obuilder", "", "set --isolate"},
+		{"--isolate=false", "command", "", "set --isolate"},
 		{"--isolate", "command", "tmp", "--job-uids is not set"},
 		{"--isolate --job-uids 70000-70009", "custom", "tmp user", "no such namespace"},
 		{"--isolate --isolate-except ipc,user", "command", "tmp", ""},

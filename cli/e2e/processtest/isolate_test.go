@@ -81,3 +81,16 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	w.worker("teams", "shared", v.workerCap, 2, flags...)
 	w.WaitUntil("the /tmp of the killed worker's job to be removed", func() bool { return countNotes() == 0 })
 }
+
+func TestRootWorkerKeepsTemporaryFilesApartByDefault(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
+	testenv.NeedRoot(t)
+	t.Parallel()
+	w := start(t, local.Config{})
+	workerCap, ann, bob := w.createPool("linux", nil), w.createClient("ann"), w.createClient("bob")
+	_, err := w.StartWorker("plain", workerCap, "--pool", "linux", "--allow-command", "--job-user", "nobody")
+	w.Must(err)
+	note := "/tmp/" + filepath.Base(w.Dir) + "-note"
+	w.ok(ann, "submit", "--pool", "linux", "--label", "isolate/tmp=yes", "--label", "isolate/ipc=yes", "--", "touch", note)
+	w.ok(bob, "submit", "--pool", "linux", "--", "test", "!", "-e", note)
+}

@@ -180,11 +180,15 @@ func (f *Fixture) RestartNode(n *local.Node) {
 
 // StartHostWorker starts a worker that runs commands on its host, as the user nobody if the test
 // runs as root. It does not wait for the worker to connect. For by, see StartWorkerBy.
+// Unless the flags isolate them, its jobs share /tmp with the test.
 func (f *Fixture) StartHostWorker(by []string, name, capFile string, flags ...string) *local.Process {
 	f.Helper()
 	all := []string{"--allow-command"}
 	if os.Geteuid() == 0 {
 		all = append(all, "--job-user", "nobody")
+	}
+	if !slices.Contains(flags, "--teams") {
+		all = append(all, "--isolate=false")
 	}
 	p, err := f.StartWorkerBy(by, name, capFile, append(all, flags...)...)
 	f.Must(err)
