@@ -269,3 +269,18 @@ func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 		t.Errorf("after lease %d the worker got %v", lease, g)
 	}
 }
+
+// A name that was paused or imported before its worker came is bound to no instance key.
+func TestWorkerPausedInAdvanceIsAdmittedAtOnce(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, noExpiry)
+	c.mustPropose(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{"w"}, Create: true}}})
+	id := c.submit(&pb.JobSpec{})
+	w := c.connect(workerHello("w", 1))
+	c.awaitLoopRound()
+	if shown := c.leader.Worker("p", "w"); shown.State != "paused" || c.job(id).State != pb.JobState_JOB_STATE_QUEUED {
+		t.Errorf("the worker is %s, and the job %v", shown.State, c.job(id).State)
+	}
+	c.resumeWorker("w")
+	w.awaitGrant()
+}
