@@ -23,7 +23,10 @@ const (
 
 	bootstrapTimeout = time.Minute     // from connecting to the first question
 	writeTimeout     = 2 * time.Minute // for each write
+	lingerTimeout    = 2 * time.Second // from an abort until the peer hangs up
 )
+
+var errPeerAborted = errors.New("the peer ended the connection")
 
 // Conn is a Cap'n Proto RPC connection. Only the goroutine in Run may touch its tables.
 type Conn struct {
@@ -75,17 +78,33 @@ func (c *Conn) Break(why error) {
 
 // Run serves the connection until it is lost or ctx ends. When it returns, all calls have ended and
 // all objects are released. It returns nil if the peer hung up.
+//
+// After an abort, the socket stays open until the peer hangs up, for at most lingerTimeout. The peer may
+// write before it has read the abort, and if that write fails, capnp-rpc loses the connection's state.
 func (c *Conn) Run(ctx context.Context) error {
 	var threads sync.WaitGroup
 	ended := make(chan error, 2)
-	threads.Go(func() { ended <- c.receiveMessages() })
-	threads.Go(func() { ended <- c.sender.run(c.socket) })
+	drained := make(chan struct{})
+	threads.Go(func() {
+		defer close(drained)
+		ended <- c.receiveMessages()
+		// Discard bytes, not messages: the peer may have sent a broken one.
+		_, _ = io.Copy(io.Discard, c.socket) // ends when the peer hangs up, or at the read deadline
+	})
+	threads.Go(func() {
+		defer c.socket.Close()
+		ended <- c.sender.run(c.socket)
+		<-drained
+	})
 	err := c.runEventLoop(ctx, ended)
-	if err != nil {
+	readUntil := time.Now()
+	if err != nil && !errors.Is(err, errPeerAborted) {
 		w, abort := newMessage(tagAbort, 1, 1)
 		abort.SetText(0, err.Error())
 		_ = c.sender.send(w.Bytes()) // best effort: the peer may not be reading
+		readUntil = readUntil.Add(lingerTimeout)
 	}
+	_ = c.socket.SetReadDeadline(readUntil) // fails only if the socket is already closed
 	c.stop(cmp.Or(err, ErrLost))
 	c.sender.close(c.socket)
 	c.shutDown()
@@ -93,7 +112,7 @@ func (c *Conn) Run(ctx context.Context) error {
 	return err
 }
 
-// receiveMessages reads messages until the socket is closed.
+// receiveMessages reads messages until a read fails or the connection ends.
 func (c *Conn) receiveMessages() error {
 	r := bufio.NewReaderSize(c.socket, 64<<10)
 	for {
@@ -177,7 +196,7 @@ func (c *Conn) handleMessage(m *capnp.Message) error {
 	case tagResolve:
 		c.handleResolve(body)
 	case tagAbort:
-		err = fmt.Errorf("the peer ended the connection: %w", readException(body))
+		err = fmt.Errorf("%w: %w", errPeerAborted, readException(body))
 	case tagDisembargo:
 		err = errors.New("no promise was sent, so there is nothing to disembargo")
 	case tagUnimplemented:

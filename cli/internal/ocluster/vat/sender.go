@@ -51,9 +51,8 @@ func (s *sender) takeBatch() (batch [][]byte, closing bool) {
 	return batch, s.closing
 }
 
-// run sends until it is closed or the socket fails. It closes the socket.
+// run sends until it is closed or the socket fails.
 func (s *sender) run(socket net.Conn) error {
-	defer socket.Close()
 	w := bufio.NewWriterSize(socket, 64<<10)
 	for {
 		batch, closing := s.takeBatch()

@@ -274,6 +274,59 @@ func TestBreakSendsAbortAndNoAnswers(t *testing.T) {
 	})
 }
 
+func TestAbortReadsOnUntilThePeerHangsUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		sendsGarbage bool // that causes the abort; otherwise a stop does
+		hangsUpAfter time.Duration
+		wantEnd      time.Duration
+	}{
+		"stop":           {hangsUpAfter: time.Second, wantEnd: time.Second},
+		"broken message": {sendsGarbage: true, hangsUpAfter: time.Second, wantEnd: time.Second},
+		"peer stays":     {hangsUpAfter: time.Hour, wantEnd: lingerTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			near, far := net.Pipe()
+			root := &node{notes: newEventLog(), name: "root"}
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			begun := time.Now()
+			var ended time.Duration
+			var sides sync.WaitGroup
+			sides.Go(func() {
+				_ = New(near, func(string) (Object, error) { return root, nil }).Run(ctx)
+				ended = time.Since(begun)
+			})
+			sides.Go(func() { _, _ = io.Copy(io.Discard, far) })
+			write := func(data []byte) {
+				if _, err := far.Write(data); err != nil {
+					t.Errorf("%s: a write after %v: %v", name, time.Since(begun), err)
+				}
+				synctest.Wait()
+			}
+			garbage := []byte(strings.Repeat("\xff", 100))
+			write(sentBytes(t, 0))
+			if c.sendsGarbage {
+				write(garbage)
+			} else {
+				stop()
+			}
+			root.notes.wait(t, "released root")
+			if waited := time.Since(begun); waited != 0 {
+				t.Errorf("%s: the object was released after %v", name, waited)
+			}
+			time.Sleep(time.Second / 2) // on synctest's clock
+			write(sentBytes(t, 1))
+			write(garbage)
+			time.Sleep(c.hangsUpAfter - time.Since(begun))
+			_ = far.Close()
+			sides.Wait()
+			if ended != c.wantEnd {
+				t.Errorf("%s: the connection ended after %v, want %v", name, ended, c.wantEnd)
+			}
+		})
+	}
+}
+
 // recordedMessages are the first messages of an OCluster client: a bootstrap, a submit, and a
 // pipelined request for the ticket's job.
 var recordedMessages = []string{
