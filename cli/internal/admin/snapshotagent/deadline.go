@@ -57,13 +57,25 @@ func (w watchedWriter) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
+// File is a snapshot to upload. Without ReadAt, the S3 client would read it all into memory before it
+// sends anything, and the reads would say nothing about the upload's progress.
+type File interface {
+	io.ReadSeeker
+	io.ReaderAt
+}
+
 // watchedFile calls extend at each read.
 type watchedFile struct {
-	io.ReadSeeker
+	File
 	extend func()
 }
 
 func (f watchedFile) Read(p []byte) (int, error) {
 	f.extend()
-	return f.ReadSeeker.Read(p)
+	return f.File.Read(p)
+}
+
+func (f watchedFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.extend()
+	return f.File.ReadAt(p, offset)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"os"
 	"path"
 	"path/filepath"
@@ -169,6 +170,17 @@ func TestS3LosesAnAnswer(t *testing.T) {
 	})}), c)
 	if err := a.ensureSnapshot(t.Context(), time.Now()); err != nil || !a.active || len(c.notes) != 1 {
 		t.Errorf("%v; the cluster was told %v", err, c.notes)
+	}
+}
+
+// The agent learns of an upload's progress from the reads of its file, so these must go on while it is sent.
+func TestS3ReadsTheFileWhileItSends(t *testing.T) {
+	bucket := openBucket(t, s3.Options{Endpoint: startOddS3(t, func(http.ResponseWriter, *http.Request, func() bool) bool { return false })})
+	var isSending, hasProgressed atomic.Bool
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{WroteHeaders: func() { isSending.Store(true) }})
+	file := watchedFile{strings.NewReader("snapshot"), func() { hasProgressed.Store(isSending.Load()) }}
+	if err := bucket.Put(ctx, "a.snap", file, int64(len("snapshot"))); err != nil || !hasProgressed.Load() {
+		t.Errorf("progress was seen during the request: %t; %v", hasProgressed.Load(), err)
 	}
 }
 

@@ -131,7 +131,7 @@ func (s *S3) ReadStart(ctx context.Context, name string, limit int) ([]byte, err
 }
 
 // Upload stores a file under a name that must be free, or returns ErrExists. It gives up if the transfer stalls.
-func (s *S3) Upload(ctx context.Context, name string, file io.ReadSeeker, size int64) error {
+func (s *S3) Upload(ctx context.Context, name string, file File, size int64) error {
 	return callWithDeadline(ctx, stallTimeout, func(error) {}, func(ctx context.Context, extend func()) error {
 		// List first: that finds the bucket's region, and some servers ignore the condition of Put.
 		names, err := s.List(ctx)
