@@ -2,24 +2,15 @@ package s3
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
-
-	"github.com/weirbuild/weir/internal/syncs"
 )
-
-// roleTimeout limits each request for a role's keys.
-const roleTimeout = 10 * time.Second
 
 // awsConfig has the settings of AWS's own tools: the environment, and then a profile in ~/.aws/config.
 type awsConfig struct {
@@ -27,13 +18,22 @@ type awsConfig struct {
 	values  map[string]string // by SECTION/KEY, or SECTION/KEY/NESTED-KEY
 }
 
+func configFile() string      { return findAWSFile("AWS_CONFIG_FILE", "config") }
+func credentialsFile() string { return findAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials") }
+
+// findAWSFile returns the file that a variable names, or else the one with that name in ~/.aws, or "".
+func findAWSFile(variable, name string) string {
+	file := os.Getenv(variable)
+	if home, err := os.UserHomeDir(); file == "" && err == nil {
+		return filepath.Join(home, ".aws", name)
+	}
+	return file
+}
+
 // loadAWSConfig reads AWS_CONFIG_FILE, or else ~/.aws/config. A missing file counts as empty.
 func loadAWSConfig() (awsConfig, error) {
 	c := awsConfig{profile: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default"), values: map[string]string{}}
-	file := os.Getenv("AWS_CONFIG_FILE")
-	if home, err := os.UserHomeDir(); file == "" && err == nil {
-		file = filepath.Join(home, ".aws", "config")
-	}
+	file := configFile()
 	text, err := os.ReadFile(file)
 	// a service's home directory is often unreadable
 	hidden := errors.Is(err, fs.ErrPermission) && os.Getenv("AWS_CONFIG_FILE") == ""
@@ -77,64 +77,7 @@ func (c awsConfig) serviceEndpoint(service string) string {
 		c.values["services "+c.profileValue("services")+"/"+service+"/endpoint_url"], c.profileValue("endpoint_url"))
 }
 
-// roleKeys returns the keys of the role of a Kubernetes service account, a container or a machine.
-// They are fetched at their first use, and again before they expire.
-func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
-	transport := &http.Transport{DisableKeepAlives: true} // no proxy can reach a metadata service
-	role := &credentials.IAM{Region: c.region(), Client: &http.Client{Transport: transport, Timeout: roleTimeout}}
-	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		transport.Proxy = http.ProxyFromEnvironment
-		role.Endpoint = c.serviceEndpoint("sts")
-		if role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
-			return nil, errors.New("--s3-role: the STS endpoint in the AWS settings must begin with https://")
-		}
-	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		return nil, errors.New("--s3-role needs the machine's metadata service, but AWS_EC2_METADATA_DISABLED is true: unset it, or use keys")
-	default:
-		endpoint := cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.profileValue("ec2_metadata_service_endpoint"))
-		role.Endpoint = strings.TrimRight(endpoint, "/")
-	}
-	return credentials.New(role), nil
-}
-
-// storedKeys returns the keys in the environment or in AWS's files.
-func storedKeys() (*credentials.Credentials, error) {
-	keys := credentials.New(timedKeys{
-		credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
-	})
-	found, err := keys.GetWithContext(nil)
-	if err != nil {
-		return nil, err
-	}
-	if found.AccessKeyID == "" || found.SecretAccessKey == "" {
-		return nil, errors.New("there are no keys for S3: " +
-			"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or use --s3-role")
-	}
-	return keys, nil
-}
-
-// keysTimeout is how long a profile's credential_process or SSO portal may take. Callers give up
-// after a minute. This timeout is shorter, so that the error names the real cause.
-const keysTimeout = 45 * time.Second
-
-// timedKeys is a credentials provider that limits the wait for keys, because the library cannot
-// stop a credential_process. No second process starts while the first hangs.
-type timedKeys struct{ source *credentials.Credentials }
-
-// IsExpired implements credentials.Provider. It always returns true, because k.source caches the
-// keys itself, and asking k.source could block.
-func (timedKeys) IsExpired() bool { return true }
-
-// Retrieve implements credentials.Provider.
-func (k timedKeys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
-
-// RetrieveWithCredContext implements credentials.Provider.
-func (k timedKeys) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
-	late := fmt.Errorf("the AWS profile's credential_process or SSO portal gave no keys within %v: "+
-		"end that program if it hangs, and try it by hand", keysTimeout)
-	ctx, cancel := context.WithTimeoutCause(context.Background(), keysTimeout, late)
-	defer cancel()
-	return syncs.Await(ctx, func() (credentials.Value, error) { return k.source.GetWithContext(c) })
+// allowsDualStack reports whether Amazon's dual-stack names may be used if no endpoint is given.
+func (c awsConfig) allowsDualStack() bool {
+	return !strings.EqualFold(cmp.Or(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), c.profileValue("use_dualstack_endpoint")), "false")
 }

@@ -58,7 +58,7 @@ func (p *Place) followRegion(err error) *minio.Client {
 	}
 	options := p.Options
 	options.Region = answer.Region
-	if client, err := minio.New(p.Host, &options); err == nil {
+	if client, err := p.newClient(&options); err == nil {
 		p.client = client
 		p.region = answer.Region
 	}

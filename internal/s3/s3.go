@@ -25,6 +25,8 @@ type Place struct {
 	Bucket  string
 	Prefix  string // empty, or ends with a slash
 
+	usesDualStack bool // Amazon's names are those that have IPv6 addresses too
+
 	mu          sync.Mutex
 	client      *minio.Client
 	region      string // of client
@@ -66,7 +68,8 @@ func Open(place string, o Options) (*Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(cmp.Or(o.Endpoint, config.serviceEndpoint("s3"), "https://s3.amazonaws.com"))
+	endpoint := cmp.Or(o.Endpoint, config.serviceEndpoint("s3"))
+	u, err := url.Parse(cmp.Or(endpoint, "https://s3.amazonaws.com"))
 	if err != nil || !isHTTPSOrigin(u) {
 		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: " +
 			"use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
@@ -75,7 +78,7 @@ func Open(place string, o Options) (*Place, error) {
 	if !ok {
 		return nil, errors.New("--s3-addressing, or addressing_style in the AWS settings: use auto, path or virtual")
 	}
-	findKeys := storedKeys
+	findKeys := config.storedKeys
 	if o.Role {
 		findKeys = config.roleKeys
 	}
@@ -85,14 +88,30 @@ func Open(place string, o Options) (*Place, error) {
 		Prefix:  prefix,
 		Options: minio.Options{Secure: true, Region: config.region(), BucketLookup: style, MaxRetries: 3},
 	}
+	if endpoint != "" {
+		s.usesDualStack = strings.Contains(u.Host, "dualstack.")
+	} else {
+		s.usesDualStack = config.allowsDualStack()
+	}
 	if s.Options.Creds, err = findKeys(); err != nil {
 		return nil, err
 	}
 	s.region = s.Options.Region
-	if s.client, err = minio.New(s.Host, &s.Options); err != nil {
+	if s.client, err = s.newClient(&s.Options); err != nil {
 		return nil, fmt.Errorf("--s3-endpoint: %w", err)
 	}
 	return s, nil
+}
+
+// newClient returns a client for the region in o. For an endpoint of Amazon's, the client derives the
+// server's name from that region.
+func (p *Place) newClient(o *minio.Options) (*minio.Client, error) {
+	client, err := minio.New(p.Host, o)
+	if err != nil {
+		return nil, err
+	}
+	client.SetS3EnableDualstack(p.usesDualStack)
+	return client, nil
 }
 
 // isHTTPSOrigin reports whether an address has the form https://HOST or https://HOST:PORT, without a user or a path.
