@@ -11,9 +11,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 func TestSubmodulesRecursively(t *testing.T) {
@@ -329,6 +331,38 @@ func TestAddressesOfSubmodules(t *testing.T) {
 		got, err := submodule{url: c.url}.resolveURL(c.parent)
 		if got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%s of %s: %q, %v; want %q", c.url, c.parent, got, err, c.want)
+		}
+	}
+}
+
+func TestAttemptWaitsOnceForASubmodule(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	sub, r := s.repo(t, "sub"), s.repo(t, "project")
+	b.mustCheckout(t, sub.url, sub.commitAndPush("file", "old")) // a 404 is worth a wait only if the repository has worked
+	addSubmodule(r, "lib", sub.url, sub.commitAndPush("file", "one"))
+	base := r.commitAndPush("file", "x")
+	addSubmodule(r, "lib", sub.url, sub.commitAndPush("file", "two"))
+	change := r.commitAndPush("file", "y")
+	hide := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if strings.Contains(req.URL.Path, "/sub.git/") {
+			http.NotFound(w, req)
+			return
+		}
+		s.answer(w, req)
+	})
+	s.before.Store(&hide)
+	b.outage.Limit = 50 * time.Millisecond
+	for _, commits := range [][]string{{base}, {base, change}} {
+		ctx := outage.WithWatch(t.Context(), &outage.Watch{OnWait: func(string, bool) {}})
+		request := Request{URL: r.url, Commits: commits, Bare: true, NeedsAll: true}
+		var log strings.Builder
+		found, err := b.Fingerprint(ctx, request, []Selection{{Path: "."}}, &log)
+		if err != nil || found.Checkout != "" {
+			t.Fatalf("the fingerprint is %q: %v", found.Checkout, err)
+		}
+		wantFailure(t, b.Prepare(ctx, request, t.TempDir(), &log), "submodule lib: ", "not found")
+		if waits := strings.Count(log.String(), "trying again in"); waits != 1 {
+			t.Errorf("%d commits: %d waits in the log %q", len(commits), waits, log.String())
 		}
 	}
 }

@@ -110,6 +110,7 @@ func (c *clone) outageWaiter() outage.Waiter {
 	w := c.outage
 	w.Subject = c.url
 	w.History = c.history
+	w.WaitsOnce = true // a fingerprint, a checkout and each commit of a merge may all ask for one submodule
 	_, w.Known = c.knownServers.Load(c.serverName())
 	return w
 }

@@ -71,6 +71,9 @@ type Waiter struct {
 	Subject string
 	// History knows whether the subject has worked. It may be nil.
 	History *History
+	// WaitsOnce is for a caller that may ask for the subject again after a wait has run out. If the same
+	// attempt then meets the same trouble, Do gives up after one try.
+	WaitsOnce bool
 }
 
 // Do calls try until it returns nil or an error that is not an *Error, and logs each pause. It waits for
@@ -96,7 +99,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		trouble := w.troubleOf(away)
 		watch := watchOf(ctx, subject)
 		policy := w.choosePolicy(trouble, subject, watch)
-		if policy.Limit == 0 {
+		if policy.Limit == 0 || (w.WaitsOnce && watch.hasGivenUp(subject, trouble)) {
 			return giveUp(away, trouble, 0, watch)
 		}
 		hasMadeProgress := worked >= DefaultLimit && trouble == Unavailable // so this is a new outage
@@ -108,6 +111,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		policy.Limit = limit
 		left := limit - time.Since(began)
 		if left <= 0 && tries >= away.MinTries {
+			watch.recordGivenUp(subject, trouble)
 			return giveUp(away, trouble, time.Since(began), watch)
 		}
 		// Jitter spreads out the retries of attempts that wait for the same service.

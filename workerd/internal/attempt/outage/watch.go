@@ -24,6 +24,31 @@ type Watch struct {
 	lacksAccess bool
 	movable     []*pause
 	interrupted Interruption
+	givenUp     []endedWait
+}
+
+// endedWait is a wait that has lasted until its limit.
+type endedWait struct {
+	subject string
+	trouble Trouble
+}
+
+func (w *Watch) recordGivenUp(subject string, trouble Trouble) {
+	if w == nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.givenUp = append(w.givenUp, endedWait{subject, trouble})
+}
+
+func (w *Watch) hasGivenUp(subject string, trouble Trouble) bool {
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Contains(w.givenUp, endedWait{subject, trouble})
 }
 
 // Interruption is a wait that a deadline has ended.
