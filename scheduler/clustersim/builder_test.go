@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
@@ -22,9 +23,18 @@ type builder struct {
 	account *buildAccount
 	visits  *visitAccount
 	git     *gitAccess
+	unready *atomic.Bool
 	on      *endpoint
 	area    *jobdirtest.Area
 	grace   time.Duration // how long a hanging build ignores its cancellation
+}
+
+// Unready implements executor.Dependent.
+func (b builder) Unready() string {
+	if b.unready.Load() {
+		return "its daemon is away"
+	}
+	return ""
 }
 
 // linesOfBuild returns what the build of a lease writes.

@@ -215,7 +215,7 @@ func (c *waitCheck) findFreeWorker(state *fsm.State, j *fsm.Job) *worker {
 	for _, k := range c.workers {
 		record, isKnown := state.Worker(poolName, k.name)
 		isLongSilent := k.isSilenced() && time.Since(c.silentSince(k)) > c.w.contactLimit()
-		if !isKnown || record.Pause != nil || isLongSilent {
+		if !isKnown || record.Pause != nil || isLongSilent || k.unready.Load() {
 			continue
 		}
 		taken := max(record.Leases, len(c.visits.listVisits(k, visit.isUnderWay)))

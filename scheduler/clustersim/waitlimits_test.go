@@ -18,6 +18,7 @@ const (
 	firstBackoff        = time.Second
 	unmeasuredCacheWait = 10 * time.Second
 	electionGrace       = 10 * time.Second
+	unreadyWait         = 2 * time.Minute
 )
 
 // isExcused reports whether a job is at work, or in a wait that may still last.
@@ -29,7 +30,8 @@ func (c *waitCheck) isExcused(state *fsm.State, j *fsm.Job) bool {
 	return mayAwaitReturn || c.mayAwaitArtifacts(j) || c.mayAwaitResult(j) || c.mayAwaitKey(state, j)
 }
 
-// allowQueueing returns how long the waits may take that follow all others: the back-off, and the wait for a cache.
+// allowQueueing returns how long the waits may take that follow all others: the back-off, and the waits for a
+// cache and for an unready worker.
 func (c *waitCheck) allowQueueing(j *fsm.Job, free *worker) (limit time.Duration) {
 	if j.Running() {
 		return 0
@@ -40,7 +42,24 @@ func (c *waitCheck) allowQueueing(j *fsm.Job, free *worker) (limit time.Duration
 	if j.Hint != "" && c.mayHaveCacheElsewhere(j.Hint, free) {
 		limit += max(unmeasuredCacheWait, c.longest[j.Hint]) // a cache cannot save more than a build has taken
 	}
+	if c.mayAwaitUnreadyWorker(j, free) {
+		limit += unreadyWait
+	}
 	return limit
+}
+
+// mayAwaitUnreadyWorker reports whether a job has lacked access on the free worker, and not yet on an unready one.
+// It gets that wait once, so not after it has gone back to the free worker.
+func (c *waitCheck) mayAwaitUnreadyWorker(j *fsm.Job, free *worker) bool {
+	countLacks := func(k *worker) (lacks int) {
+		for _, a := range j.Attempts {
+			if a.Worker == k.name && a.Outcome.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_NO_ACCESS {
+				lacks++
+			}
+		}
+		return lacks
+	}
+	return countLacks(free) == 1 && slices.ContainsFunc(c.workers, func(k *worker) bool { return k.unready.Load() && countLacks(k) == 0 })
 }
 
 func (c *waitCheck) mayHaveCacheElsewhere(hint string, free *worker) bool {

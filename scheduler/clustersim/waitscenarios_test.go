@@ -26,6 +26,24 @@ func TestScenarioMovedJobDoesNotWaitForItsOwnKey(t *testing.T) {
 	})
 }
 
+func TestScenarioJobWithoutAccessKeepsItsAttemptsForAnUnreadyWorker(t *testing.T) {
+	tellOfWorkerTrouble(t, func(t *workerTrouble) {
+		t.lockOutBesideUnreadyWorkers()
+		t.requireSuccess(t.jobs[0])
+	})
+}
+
+func TestScenarioWaitForAnUnreadyWorkerEnds(t *testing.T) {
+	tellOfWorkerTrouble(t, func(t *workerTrouble) {
+		j, makeReady := t.lackAccessBesideUnreadyWorkers()
+		defer makeReady()
+		t.sleep(unreadyWait - time.Second)
+		t.require(j.isOpen(), "the job has not waited")
+		t.awaitJobs(30 * time.Second)
+		t.require(!j.isOpen(), "the job waits more than once")
+	})
+}
+
 func TestScenarioEvictionEndsTheWaitForArtifacts(t *testing.T) {
 	tellOfWorkerTrouble(t, func(t *workerTrouble) {
 		release := t.steerToVictim()

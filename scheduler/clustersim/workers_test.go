@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
@@ -33,6 +34,7 @@ type worker struct {
 	readmitted time.Time // when it last got another capability; zero: never
 
 	git            gitAccess
+	unready        atomic.Bool // its executor takes no jobs
 	uploadStalls   int
 	uploadsResumed time.Time
 	isolations     int
@@ -69,7 +71,7 @@ func (k *worker) start() {
 	must(c.Complete())
 	daemon, err := workerd.Open(c, func(env workerd.Env) (map[string]executor.Executor, error) {
 		area, err := jobdirtest.Open(env.WorkDir)
-		b := builder{account: l.builds, visits: l.visits, git: &k.git, on: proc, area: area, grace: w.cancelGrace()}
+		b := builder{account: l.builds, visits: l.visits, git: &k.git, unready: &k.unready, on: proc, area: area, grace: w.cancelGrace()}
 		return map[string]executor.Executor{"command": b}, err
 	}, newLogger(w.record, proc, func(message string, args []any) {
 		w.after(0, func() { l.observeWorker(proc, message, args) })

@@ -25,7 +25,8 @@ type workerTrouble struct {
 // chooseWorkerTrouble returns what happens to the worker.
 func chooseWorkerTrouble(d *dice) func(*workerTrouble) {
 	type t = *workerTrouble
-	return pick(d, t.loseFullWorker, t.loseFullWorker, t.cutOffFromGit, t.lockOutOfGit, t.delayArtifacts, t.delayArtifacts, t.mixFaults)
+	return pick(d, t.loseFullWorker, t.loseFullWorker, t.cutOffFromGit, t.lockOutOfGit, t.lockOutBesideUnreadyWorkers,
+		t.delayArtifacts, t.delayArtifacts, t.mixFaults)
 }
 
 func (s *stage) runWorkerTrouble(play func(*workerTrouble), d *dice) {
@@ -89,11 +90,16 @@ func (t *workerTrouble) awaitVisit(j *job, isMet func(visit) bool) (hasMet bool)
 func (t *workerTrouble) steerToVictim() (release func()) {
 	wasIdle := t.isIdle
 	t.isIdle = true
-	unpause := t.pauseWorkers(slices.DeleteFunc(slices.Clone(t.level.workers), func(k *worker) bool { return k == t.victim })...)
+	unpause := t.pauseWorkers(t.listOthers()...)
 	return func() {
 		unpause()
 		t.isIdle = wasIdle
 	}
+}
+
+// listOthers returns the workers besides the victim.
+func (t *workerTrouble) listOthers() []*worker {
+	return slices.DeleteFunc(slices.Clone(t.level.workers), func(k *worker) bool { return k == t.victim })
 }
 
 func (t *workerTrouble) pauseWorkers(workers ...*worker) (unpause func()) {
@@ -146,6 +152,34 @@ func (t *workerTrouble) lockOutOfGit() {
 		t.submit(spec, nil)
 	}
 	t.awaitJobs(2 * t.ttl)
+}
+
+// lockOutBesideUnreadyWorkers lets a job lack access while the other workers are not ready. It must keep its attempts
+// for them.
+func (t *workerTrouble) lockOutBesideUnreadyWorkers() {
+	j, makeReady := t.lackAccessBesideUnreadyWorkers()
+	defer makeReady()
+	t.sleep(t.dice.between(5*firstBackoff, 20*firstBackoff))
+	if stored, err := t.copyState().Job(j.id); err == nil && len(stored.Attempts) > 1 {
+		t.report("attempts-in-vain", "job %v has gone back to %s, although an untried worker is only unready", j.id, t.victim.name)
+	}
+}
+
+// lackAccessBesideUnreadyWorkers returns a job that has lacked access on the victim.
+func (t *workerTrouble) lackAccessBesideUnreadyWorkers() (_ *job, makeReady func()) {
+	setUnready := func(isUnready bool) {
+		for _, k := range t.listOthers() {
+			k.unready.Store(isUnready)
+			k.daemon.StatusChanged()
+		}
+	}
+	t.isIdle = true
+	setUnready(true)
+	t.beginOnVictim("worker-no-access")
+	t.sleep(t.beats(2))
+	j := t.submit(newSpec(t.beats(1), false), nil)
+	t.awaitVisit(j, func(v visit) bool { return v.hasLackedAccess })
+	return j, func() { setUnready(false) }
 }
 
 // delayArtifacts ends an attempt whose upload hangs, while no other worker is free. If the job then waits for the

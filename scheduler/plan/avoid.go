@@ -95,7 +95,8 @@ func (c *class) avoidsWorker(w *worker) bool {
 
 // avoidsByName is like avoidsWorker, but ignores whether the worker is held back.
 func (c *class) avoidsByName(w *worker) bool {
-	return len(c.alternatives) > 0 && c.wouldAvoid(w)
+	awaitsAccess := len(c.unready) > 0 && slices.Contains(c.lackedAccess, w.name)
+	return (len(c.alternatives) > 0 || awaitsAccess) && c.wouldAvoid(w)
 }
 
 // wouldAvoid reports whether the class's jobs avoid a worker if they have an alternative.
@@ -121,20 +122,23 @@ func (c *class) suitsAsAlternative(w *worker) bool {
 // only while another worker can run its jobs, so this may turn a class's avoidance on or off.
 func (p *Pool) updateAlternatives(w *worker) {
 	for _, c := range p.avoiding {
-		now := c.isAlternative(w)
-		if was := c.alternatives[w.name]; was == now {
-			continue
-		}
-		hadAny := len(c.alternatives) > 0
-		if now {
-			c.alternatives[w.name] = true
-		} else {
-			delete(c.alternatives, w.name)
-		}
-		if hadAny != (len(c.alternatives) > 0) {
+		haveActiveChanged := setMember(c.alternatives, w.name, c.isAlternative(w))
+		haveUnreadyChanged := setMember(c.unready, w.name, c.isUnreadyAlternative(w))
+		if haveActiveChanged || haveUnreadyChanged {
 			p.refitAvoidedWorkers(c)
 		}
 	}
+}
+
+// setMember adds a name to a set or removes it. It reports whether the set has become empty, or is no longer empty.
+func setMember(set map[string]bool, name string, isMember bool) bool {
+	wasEmpty := len(set) == 0
+	if isMember {
+		set[name] = true
+	} else {
+		delete(set, name)
+	}
+	return wasEmpty != (len(set) == 0)
 }
 
 // refitAvoidedWorkers updates which workers consider the class's jobs, after avoidance was turned on
@@ -187,9 +191,13 @@ func (p *Pool) findAlternatives(c *class) {
 		return
 	}
 	c.alternatives = map[string]bool{}
+	c.unready = map[string]bool{}
 	for _, w := range p.workers {
 		if c.isAlternative(w) {
 			c.alternatives[w.name] = true
+		}
+		if c.isUnreadyAlternative(w) {
+			c.unready[w.name] = true
 		}
 	}
 }

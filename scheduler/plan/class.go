@@ -28,7 +28,8 @@ type class struct {
 	jobs       int      // number of jobs in the class, wherever they wait
 	capacity   capacity // cached for Why
 
-	avoidsHandBack bool // its jobs avoid workers with --hand-back
+	avoidsHandBack bool     // its jobs avoid workers with --hand-back
+	lackedAccess   []string // see Need.LackedAccess
 
 	request *Request  // the jobs' resource limits; nil: they have none, or the pool ignores them
 	best    allotment // the largest part of request that any worker can give
@@ -40,6 +41,7 @@ type class struct {
 	isRunnable     bool // some worker can run the jobs; valid only with tracksRunnable
 
 	alternatives         map[string]bool // workers that can run the jobs instead of those in avoid
+	unready              map[string]bool // workers that are not ready, but may have the access that the jobs have lacked
 	hasWorkerNotHeldBack bool            // a worker that is not held back can take the jobs; valid only while any worker is held back
 
 	waiting       backlog
@@ -93,6 +95,7 @@ func (p *Pool) classOf(n Need) *class {
 		idleDeadlines: newTree(idleDeadlineLess),
 
 		avoidsHandBack: n.avoidsHandBack,
+		lackedAccess:   n.LackedAccess,
 	}
 	if n.Request != nil {
 		c.request = n.Request

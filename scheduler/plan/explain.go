@@ -51,6 +51,8 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 		return e.explainExpectedWorker(j)
 	case j.place == limited:
 		return e.explainLimit(j)
+	case e.pool.awaitsUnready(j.class):
+		return e.explainUnreadyWait(j)
 	}
 	c := e.classCapacity(j.class)
 	switch {

@@ -183,6 +183,8 @@ func JobOf(j *fsm.Job) Job {
 			Worker:      jobkind.KeptOn(j.Spec),
 			Interactive: j.Interactive,
 			Request:     RequestOf(spec),
+
+			LackedAccess: workersWithoutAccess(j),
 		},
 	}
 }

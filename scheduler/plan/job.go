@@ -30,6 +30,9 @@ type Need struct {
 	Interactive bool             // the job may use a worker's extra slots
 	Request     *Request         // the job's resource limits; nil: none
 
+	// LackedAccess has the workers that it avoids even while the others are only unready, sorted; see unready.go.
+	LackedAccess []string
+
 	client         string // set by needOf: the job also avoids this client's suspects
 	avoidsHandBack bool   // set by needOf
 }
@@ -54,6 +57,8 @@ type Job struct {
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once
+
+	unreadyWaitSpent int64 // ms; set by originalJob, so that the wait does not begin again
 }
 
 // place says where a job waits.
@@ -143,6 +148,9 @@ func (p *Pool) originalJob(j *job) *Job {
 		RoomOn:      j.roomOn,
 		MovedFrom:   j.movedFrom,
 		Branch:      j.branch,
+
+		unreadyWaitSpent: p.unreadyWaits[j.id].spent,
+
 		Need: Need{
 			Kind:        c.kind,
 			Slots:       uint32(c.slots),
@@ -153,6 +161,8 @@ func (p *Pool) originalJob(j *job) *Job {
 			Worker:      c.worker,
 			Interactive: c.interactive,
 			Request:     j.request,
+
+			LackedAccess: c.lackedAccess,
 		},
 	}
 }
@@ -208,7 +218,7 @@ func (j *job) slotsOn(w *worker) int { return j.class.slotsOn(w) }
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
 	needsAbilities := len(n.Labels) > 0 || n.Key != "" || n.Features != 0
-	choosesWorkers := len(n.Avoid) > 0 || n.Worker != "" || n.client != ""
+	choosesWorkers := len(n.Avoid)+len(n.LackedAccess) > 0 || n.Worker != "" || n.client != ""
 	isSpecial := n.Interactive || n.Request != nil
 	if !needsAbilities && !choosesWorkers && !isSpecial {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
@@ -248,6 +258,10 @@ func (n Need) classKey() string {
 	}
 	for _, name := range n.Avoid {
 		key = append(key, "\x00!"...)
+		key = append(key, name...)
+	}
+	for _, name := range n.LackedAccess {
+		key = append(key, "\x00~"...)
 		key = append(key, name...)
 	}
 	return string(key)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/repeat"
 )
 
 // A running job may leave its worker because of a git server or a registry. If the job only waits for
@@ -51,6 +50,7 @@ func (p *Pool) FindRoomToMove(j *fsm.Job, promised map[string]int) (name string,
 	}
 	again := JobOf(j)
 	again.Need.Avoid = avoidedBeforeLast(j)
+	again.Need.LackedAccess = nil
 	again.MovedFrom = j.Worker()
 	c := p.classOf(p.needOf(again))
 	c.idleReady.Scan(func(w *worker) bool {
@@ -93,11 +93,12 @@ func avoidedBeforeLast(j *fsm.Job) []string {
 // So does an inactive worker for which mayResume returns true.
 func (p *Pool) HasWorkerToTry(j *fsm.Job, mayResume func(worker string) bool) bool {
 	isUntried := func(name string) bool {
-		hasLacked := func(a fsm.Attempt) bool { return a.Worker == name && repeat.CauseOf(a.Outcome) == repeat.NoAccess }
+		hasLacked := func(a fsm.Attempt) bool { return a.Worker == name && hasLackedAccess(&a) }
 		return name != j.Worker() && !slices.ContainsFunc(j.Attempts, hasLacked)
 	}
 	need := JobOf(j).Need
 	need.Avoid = nil
+	need.LackedAccess = nil
 	c := p.classOf(need)
 	for name, w := range p.workers { // the order does not matter
 		mayTakeJobs := w.isActive() || (w.connected && mayResume(name))

@@ -85,13 +85,14 @@ type Pool struct {
 
 	// Jobs.
 	jobs             map[fsm.JobID]*job
-	queued           int                    // jobs that are not granted
-	reserved         int                    // jobs in workers' own queues
-	prioritized      int                    // jobs with a priority
-	lost             map[fsm.JobID][]string // workers that were lost while they ran a job
-	interactive      map[fsm.JobID]*job     // those of jobs that are interactive
-	avoidingHandBack *btree.BTreeG[*job]    // those that avoid workers with --hand-back, by the time at which that ends
-	mayFillExtraSlot bool                   // something has changed since fillExtraSlot last found nothing
+	queued           int                       // jobs that are not granted
+	reserved         int                       // jobs in workers' own queues
+	prioritized      int                       // jobs with a priority
+	lost             map[fsm.JobID][]string    // workers that were lost while they ran a job
+	interactive      map[fsm.JobID]*job        // those of jobs that are interactive
+	avoidingHandBack *btree.BTreeG[*job]       // those that avoid workers with --hand-back, by the time at which that ends
+	unreadyWaits     map[fsm.JobID]unreadyWait // of those that have lacked access, and may still wait for unready workers
+	mayFillExtraSlot bool                      // something has changed since fillExtraSlot last found nothing
 	classes          map[string]*class
 	sweepAt          int // the number of classes at which the empty ones are removed
 
@@ -133,6 +134,7 @@ func New(policy Policy, history History) *Pool {
 		jobs:              map[fsm.JobID]*job{},
 		lost:              map[fsm.JobID][]string{},
 		avoidingHandBack:  newTree(handBackAvoidanceLess),
+		unreadyWaits:      map[fsm.JobID]unreadyWait{},
 		interactive:       map[fsm.JobID]*job{},
 		classes:           map[string]*class{},
 		usages:            usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
@@ -196,6 +198,7 @@ func (p *Pool) Advance(now int64) {
 	p.endElectionGrace()
 	p.endCacheWaits()
 	p.endHandBackAvoidance()
+	p.advanceUnreadyWaits()
 	p.reviewSuspects()
 	p.advanceHeldBack()
 	p.mayFillExtraSlot = true
@@ -228,6 +231,7 @@ func (p *Pool) NeedsTick() bool {
 	return jobsAwaitWorkers ||
 		p.avoidsSuspects() ||
 		p.avoidingHandBack.Len() > 0 ||
+		len(p.unreadyWaits) > 0 ||
 		p.needsSearch() ||
 		p.hasPausedHeldBack() ||
 		len(p.interactive) > 0 ||
@@ -269,6 +273,7 @@ func (p *Pool) Reset() {
 	p.usages.reset(p.now)
 	p.fullPoolDeadlines.Clear()
 	p.avoidingHandBack.Clear()
+	clear(p.unreadyWaits)
 	clear(p.interactive)
 	clear(p.expected.byName)
 	p.slotReservations.reset()

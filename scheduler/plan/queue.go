@@ -48,6 +48,9 @@ func (p *Pool) addJob(j Job) *job {
 	if r.class.avoidsHandBack {
 		p.avoidingHandBack.Set(r)
 	}
+	if len(r.class.lackedAccess) > 0 {
+		p.unreadyWaits[j.ID] = unreadyWait{spent: j.unreadyWaitSpent}
+	}
 	p.countPriority(r)
 	lost := p.lostOrFailed(j)
 	if len(lost) > 0 {
@@ -89,6 +92,7 @@ func (p *Pool) forgetJob(j *job) {
 	j.class.jobs--
 	j.usage.jobs.Delete(j)
 	p.avoidingHandBack.Delete(j)
+	delete(p.unreadyWaits, j.id)
 	delete(p.interactive, j.id)
 	delete(p.jobs, j.id)
 	delete(p.lost, j.id)

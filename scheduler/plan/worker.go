@@ -22,6 +22,7 @@ type Worker struct {
 	Features   jobkind.Features     // features of jobs that it supports
 	Missing    []*pb.MissingFeature // why the worker lacks some of the other features
 	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
+	IsUnready  bool                 // it is inactive, but may soon take jobs again without an operator
 	MaxJobs    *uint32              // the most jobs that the worker runs at once, even with free slots; nil: only slots count
 	HandsBack  bool                 // it kills its jobs when it is told to stop
 }
@@ -43,6 +44,7 @@ type worker struct {
 	missing    []*pb.MissingFeature
 	connected  bool
 	inactive   string
+	isUnready  bool
 	maxJobs    int // most jobs at once, even with free slots; valid with hasMaxJobs
 	hasMaxJobs bool
 	handsBack  bool
@@ -105,6 +107,7 @@ func (p *Pool) Join(offer Worker) {
 	w.missing = offer.Missing
 	w.connected = true
 	w.inactive = offer.Inactive
+	w.isUnready = offer.IsUnready
 	w.extraSlots = int(offer.ExtraSlots)
 	p.mayFillExtraSlot = true
 	w.resources = offer.Resources
@@ -129,20 +132,25 @@ func (p *Pool) Join(offer Worker) {
 }
 
 // SetInactive sets the reason why a worker takes no jobs. An empty reason makes it active.
-func (p *Pool) SetInactive(name, why string) {
+func (p *Pool) SetInactive(name, why string) { p.setInactive(name, why, false) }
+
+// SetUnready is SetInactive for a worker that may soon take jobs again without an operator.
+func (p *Pool) SetUnready(name, why string) { p.setInactive(name, why, true) }
+
+func (p *Pool) setInactive(name, why string, isUnready bool) {
 	w, ok := p.workers[name]
-	if !ok || w.inactive == why {
+	if !ok || (w.inactive == why && w.isUnready == isUnready) {
 		return
 	}
 	was := w.isActive()
 	w.inactive = why
+	w.isUnready = isUnready
+	p.updateAlternatives(w)
 	switch {
 	case was && !w.isActive():
-		p.updateAlternatives(w)
 		p.releaseReservedJobs(w)
 		p.updateRunnable()
 	case w.isActive():
-		p.updateAlternatives(w)
 		p.updateRunnable()
 		p.mayFillExtraSlot = true
 		p.requeueWorker(w)

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -125,7 +126,7 @@ func TestAwaitedServersAreShown(t *testing.T) {
 	})
 }
 
-func TestLackOfAccessCountsWorkerThatIsBrieflyUnready(t *testing.T) {
+func TestLackOfAccessWaitsForWorkerThatIsBrieflyUnready(t *testing.T) {
 	c := newMovingCluster(t, 5)
 	pruning := c.connectWithAllFeatures("pruning", 1)
 	pruning.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "pruning"}})
@@ -133,8 +134,13 @@ func TestLackOfAccessCountsWorkerThatIsBrieflyUnready(t *testing.T) {
 	added := c.connectWithAllFeatures("added", 1)
 	id := c.submit(&pb.JobSpec{})
 	added.lackAccess(added.awaitGrant().Lease)
-	c.eventually("the attempt has ended", func() bool { return c.job(id).Attempts[0].Outcome != nil })
-	if o := c.job(id).Outcome; o != nil {
-		t.Errorf("the job has ended although another worker may have access: %v", o)
+	c.eventually("the job waits for the unready worker", func() bool {
+		_, why, _, _ := c.explain(id)
+		return strings.Contains(why, `more for worker "pruning", which is not ready: pruning`)
+	})
+	added.expectNothingSent()
+	pruning.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true}})
+	if g := pruning.awaitGrant(); g.Attempt != 2 {
+		t.Errorf("the worker with access gets attempt %d", g.Attempt)
 	}
 }
