@@ -25,6 +25,7 @@ func (w *Worker) openFiles() (err error) {
 		Log:     w.log.Named("files"),
 		Metrics: w.reg,
 
+		IsConnected:    func() bool { return w.session.Link() != nil },
 		MakeBranchRoom: func() string { return w.pruner.MakeRoomForSpareData(dir, dirstore.BranchMinFree) },
 	})
 	if err == nil {
@@ -40,6 +41,7 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, erro
 	known := w.cluster.Load()
 	return client.New(w.session.Capability(), client.Options{
 		RetryFor: retryFor, ClusterID: known.ID, Remembered: known.Addresses, Proxy: w.cfg.HTTPProxy, Agent: "weir-worker/" + w.cfg.Version,
+		PieceStored: w.files.Stalls().NotePieceStored, OnePieceAtATime: w.files.Stalls().IsLinkSlow(),
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
@@ -94,8 +95,8 @@ func (t *offerTable) dropOffer(lease uint64) {
 	syncs.Wake(t.wake)
 }
 
-// listDeliveries returns the leases whose delivery is under way. Their jobs keep waiting, whether bytes
-// arrive or not: the worker cannot tell that, since connections and proxies buffer them.
+// listDeliveries returns the leases whose delivery is under way. Their jobs keep waiting until the
+// delivery succeeds or gives up.
 func (t *offerTable) listDeliveries() (leases []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -195,14 +196,19 @@ func (w *Worker) deliverOffer(ctx context.Context, h *heldOffer) {
 // storeOffer uploads awaited artifacts. It resumes on new connections after each election: a transfer to a dead
 // leader could take longer to fail than the job waits.
 func (w *Worker) storeOffer(ctx context.Context, h *heldOffer) (id string, err error) {
+	ctx, end := w.files.Stalls().WatchUpload(ctx)
+	defer end()
 	for {
 		try, endTry := context.WithCancel(ctx)
 		var watching sync.WaitGroup
 		watching.Go(func() { defer endTry(); w.session.AwaitNewLeader(try) })
 		id, err = w.files.StoreOffer(try, h.Offer, w.proveLease(h.Job, h.Lease))
-		isOvertaken := err != nil && try.Err() != nil && ctx.Err() == nil
+		isOvertaken := err != nil && try.Err() != nil
 		endTry()
 		watching.Wait()
+		if err != nil && ctx.Err() != nil {
+			return "", context.Cause(ctx)
+		}
 		if !isOvertaken {
 			return id, err
 		}
@@ -217,6 +223,7 @@ func judgeDelivery(o *offers.Offer, announced *pb.Outcome, id string, err error)
 		Progress: verdict.ReadCommandState(announced),
 	}
 	_, isRefused := errors.AsType[*jobfault.Failure](err)
+	_, isOutage := errors.AsType[*outage.Error](err)
 	switch {
 	case err == nil:
 		f.Build.Outcome = o.Result // It has the notes, and any failure for a missing artifact.
@@ -224,6 +231,8 @@ func judgeDelivery(o *offers.Offer, announced *pb.Outcome, id string, err error)
 	case isRefused:
 		f.Build.Outcome = o.Exit
 		f.Files = verdict.Files{IsPacked: true, Err: err}
+	case isOutage:
+		return verdict.ExplainUndelivered(announced, err)
 	default:
 		return announced
 	}

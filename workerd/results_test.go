@@ -3,6 +3,7 @@
 package workerd
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -20,8 +21,10 @@ import (
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/jobdirtest"
@@ -183,4 +186,22 @@ func formatOutcome(o *pb.Outcome) string {
 		text += ": " + o.Message
 	}
 	return text
+}
+
+func TestFailedDeliveryNamesItsCause(t *testing.T) {
+	away := &outage.Error{Service: "the store", Err: errors.New("no answer")}
+	const hasSucceeded = pb.CommandState_COMMAND_STATE_SUCCEEDED
+	for _, c := range []struct {
+		announced *pb.Outcome
+		want      pb.OutcomeKind
+	}{
+		{&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted", Command: hasSucceeded}, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED},
+		{&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, ArtifactsBundle: new("b1")}, pb.OutcomeKind_OUTCOME_EVICTED},
+	} {
+		o := judgeDelivery(&offers.Offer{}, c.announced, "", away)
+		hasBothCauses := strings.HasPrefix(o.Message, c.announced.Message) && strings.HasSuffix(o.Message, away.Error())
+		if o.Kind != c.want || o.Command != hasSucceeded || o.ArtifactsBundle != nil || !hasBothCauses {
+			t.Errorf("%v becomes %v", c.announced, o)
+		}
+	}
 }

@@ -114,13 +114,13 @@ func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 		c.FilesBucket, c.S3.Endpoint = "s3://files/ci", endpoint
 	}})
 	for _, trusts := range []bool{true, false} {
-		var notices, requests atomic.Int32
+		var notices, requests, stored atomic.Int32
 		connect := func(with capability.Capability) *client.Client {
 			weir, err := client.New(with, client.Options{RetryFor: clustertest.Timeout, Notice: func(line string) {
 				if strings.Contains(line, "go through the nodes") && !strings.Contains(line, "X-Amz") {
 					notices.Add(1)
 				}
-			}})
+			}, PieceStored: func() { stored.Add(1) }})
 			testenv.Must(t, err)
 			t.Cleanup(func() { weir.Close() })
 			transport := client.BucketTransport(weir)
@@ -132,6 +132,9 @@ func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 			return weir
 		}
 		m.makeArtifacts(t, connect(m.worker))(connect(m.ci))
+		if stored.Load() != 2 { // the file and the index
+			t.Errorf("trusts %v: %d pieces were reported as stored", trusts, stored.Load())
+		}
 		if (trusts && (requests.Load() < 4 || notices.Load() != 0)) || (!trusts && notices.Load() != 2) {
 			t.Errorf("bucket trusted: %v; %d direct requests, %d notices of a relay", trusts, requests.Load(), notices.Load())
 		}

@@ -145,8 +145,8 @@ func (c *waitCheck) hasPackedArtifacts(lease fsm.LeaseID) bool {
 	return b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED && b.task.Spec.Artifacts != nil
 }
 
-// mayStillUpload reports whether an upload of a worker that is heard may last until now. It has no limit of
-// its own, so it counts from the end of the last fault that could hold it up.
+// mayStillUpload reports whether an upload of a worker that is heard may last until now. Its own limit is
+// longer than any fault here, so it counts from the end of the last fault that could hold it up.
 func (c *waitCheck) mayStillUpload(k *worker, began time.Time) bool {
 	return k.uploadStalls > 0 || c.isWithin(faultAftermath+c.ttl(), began, k.uploadsResumed, c.heardSince[k])
 }

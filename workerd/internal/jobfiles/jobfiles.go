@@ -38,9 +38,11 @@ type Config struct {
 	MakeBranchRoom func() string
 	// Connect returns a connection whose calls keep retrying for up to retryFor during an outage.
 	Connect func(retryFor time.Duration) (transfer.Cluster, error)
-	Trash   *trash.Bin            // nil: jobs wait for deletions
-	Log     hclog.Logger          // nil: nothing is logged
-	Metrics prometheus.Registerer // nil: none
+	// IsConnected reports whether the worker has a session with a leader. nil: always.
+	IsConnected func() bool
+	Trash       *trash.Bin            // nil: jobs wait for deletions
+	Log         hclog.Logger          // nil: nothing is logged
+	Metrics     prometheus.Registerer // nil: none
 }
 
 // Manager handles the files of all attempts of a worker.
@@ -49,6 +51,7 @@ type Manager struct {
 	pieces     *pieces.Store
 	offers     *offers.Dir
 	transfers  *transfer.Manager
+	stalls     *transfer.StallWatch
 	caches     *caches.Manager
 	workspaces *workspaces.Manager
 }
@@ -61,18 +64,26 @@ func Open(c Config) (*Manager, error) {
 	if c.MakeBranchRoom == nil {
 		c.MakeBranchRoom = func() string { return "" }
 	}
+	if c.IsConnected == nil {
+		c.IsConnected = func() bool { return true }
+	}
 	store, err := dirstore.OpenStore(c.Dir, c.Limit, c.Trash, c.Log)
 	if err != nil {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
 	discardKeptContexts(store)
 	kept := pieces.NewStore(filepath.Join(c.Dir, "uploads"))
+	stalls := transfer.NewStallWatch(c.IsConnected, c.Log)
 	return &Manager{
 		offers: offers.NewDir(filepath.Join(c.Dir, "artifacts")),
-		store:  store, pieces: kept, transfers: transfer.NewManager(c.Connect, kept, c.Metrics),
+		store:  store, pieces: kept, stalls: stalls, transfers: transfer.NewManager(c.Connect, kept, stalls, c.Metrics),
 		caches: caches.NewManager(store, c.MakeBranchRoom, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
 	}, nil
 }
+
+// Stalls returns the watch over all uploads. The connections from Config.Connect must tell it of stored
+// pieces, and heed its IsLinkSlow.
+func (m *Manager) Stalls() *transfer.StallWatch { return m.stalls }
 
 // Run saves and maintains caches until ctx ends.
 func (m *Manager) Run(ctx context.Context) {

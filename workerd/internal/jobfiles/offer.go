@@ -50,7 +50,7 @@ func (art *Artifacts) KeepOffer(exit, result *pb.Outcome, isDeployment bool) err
 }
 
 // StoreOffer stores offered artifacts, with the retries and the errors of Artifacts.Upload.
-// The id is empty if there was nothing to store.
+// ctx must come from Stalls().WatchUpload. The id is empty if there was nothing to store.
 func (m *Manager) StoreOffer(ctx context.Context, o *offers.Offer, proof *pb.LeaseProof) (id string, err error) {
 	if o.Manifest == nil {
 		return "", nil

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
@@ -50,5 +52,17 @@ func (f Facts) addFiles(o *pb.Outcome, notes ...string) *pb.Outcome {
 		addition := mask.String(strings.Join(notes, "; "), f.Job.Secrets...)
 		o.Message = OneLine(strings.TrimPrefix(o.Message+"; "+addition, "; "))
 	}
+	return o
+}
+
+// ExplainUndelivered returns the report on an attempt whose offered artifacts were not stored because of err.
+// announced is the report that has come with the offer. The job goes on as it would after that report.
+func ExplainUndelivered(announced *pb.Outcome, err error) *pb.Outcome {
+	o := proto.CloneOf(announced)
+	if o.Kind == succeeded { // The cluster would make this an eviction too, but drop the message.
+		o = &pb.Outcome{Kind: evicted, Command: pb.CommandState_COMMAND_STATE_SUCCEEDED, Phases: o.Phases, Usage: o.Usage}
+	}
+	o.ArtifactsBundle = nil
+	o.Message = OneLine(strings.TrimPrefix(o.Message+"; the artifacts could not be delivered: "+err.Error(), "; "))
 	return o
 }

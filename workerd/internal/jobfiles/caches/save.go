@@ -11,7 +11,6 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 )
@@ -258,10 +257,7 @@ func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, 
 		return saveUnchanged, err
 	}
 	for _, p := range ready {
-		if _, err := r.attempt.transfers.UploadBundle(ctx, &pb.BeginUploadRequest{
-			Kind:      pb.BundleKind_BUNDLE_CACHE,
-			CacheName: p.key.Name,
-		}, p.packed, nil); err != nil {
+		if err := r.attempt.transfers.UploadCache(ctx, p.key.Name, p.packed); err != nil {
 			return "", err
 		}
 		if p.addState == nil {

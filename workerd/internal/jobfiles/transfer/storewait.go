@@ -15,6 +15,8 @@ import (
 // chosen so that the attempt frees its slot within five minutes.
 const brokenStoreTimeout = outage.DefaultLimit - 15*time.Second
 
+const storeService = "the cluster's store for artifacts"
+
 // storeWait ends an upload that waits too long for a broken bucket, or broken disks. Time in which the
 // cluster itself is away does not count: the build is kept for as long as its lease.
 type storeWait struct {
@@ -49,7 +51,7 @@ func (w *storeWait) noteTry(err error) {
 	switch {
 	case isBroken:
 		w.stopLocked()
-		cause := &outage.Error{Service: "the cluster's store for artifacts", Err: errors.New(client.Message(err)), After: brokenStoreTimeout}
+		cause := &outage.Error{Service: storeService, Err: errors.New(client.Message(err)), After: brokenStoreTimeout}
 		w.timer = time.AfterFunc(brokenStoreTimeout-time.Since(w.since), func() { w.giveUp(cause) })
 	case isAway && w.wasAway:
 		// Require two failed tries: a try reports only its last error, which a brief election may

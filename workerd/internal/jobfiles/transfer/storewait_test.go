@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -74,7 +75,8 @@ func TestUploadGivesUpOnlyOnABrokenStore(t *testing.T) {
 				}
 				return c.try(time.Since(begun))
 			}}
-			m := NewManager(func(time.Duration) (Cluster, error) { return cluster, nil }, nil, nil)
+			neverCounts := NewStallWatch(func() bool { return false }, hclog.NewNullLogger())
+			m := NewManager(func(time.Duration) (Cluster, error) { return cluster, nil }, nil, neverCounts, nil)
 			record, err := m.Begin(Grant{}).UploadArtifacts(t.Context(), new(bundle.Packed), io.Discard)
 			_, gaveUp := errors.AsType[*outage.Error](err)
 			if took := time.Since(begun); gaveUp != c.givesUp ||

@@ -23,14 +23,17 @@ type Cluster interface {
 type Manager struct {
 	connect              func(retryFor time.Duration) (Cluster, error)
 	pieces               *pieces.Store
+	stalls               *StallWatch
 	uploaded, downloaded *prometheus.CounterVec
 }
 
 // NewManager returns a Manager. The calls on a connection from connect keep retrying for up to
 // retryFor during an outage. reg may be nil.
-func NewManager(connect func(retryFor time.Duration) (Cluster, error), kept *pieces.Store, reg prometheus.Registerer) *Manager {
+func NewManager(
+	connect func(retryFor time.Duration) (Cluster, error), kept *pieces.Store, stalls *StallWatch, reg prometheus.Registerer,
+) *Manager {
 	return &Manager{
-		connect: connect, pieces: kept,
+		connect: connect, pieces: kept, stalls: stalls,
 		uploaded: NewCounter(reg, "weir_worker_files_uploaded_bytes_total",
 			"Compressed bytes of the artifacts and caches that this worker has stored in the cluster.",
 			"kind", "artifacts", "cache"),

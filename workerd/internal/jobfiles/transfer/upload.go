@@ -31,14 +31,17 @@ func (e leaseEndedError) Error() string { return string(e) }
 func (e leaseEndedError) Unwrap() error { return ErrLeaseEnded }
 
 // UploadArtifacts returns once the artifacts are durable. It waits for the cluster as long as ctx lasts, but returns
-// an *outage.Error if the cluster's store for files stays broken. A *jobfault.Failure
+// an *outage.Error if the cluster's store for files stays broken, or if the upload stalls. A *jobfault.Failure
 // is a refusal, such as a limit.
 func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
+	ctx, end := a.manager.stalls.WatchUpload(ctx)
+	defer end()
 	return a.uploadWithRetries(ctx, content, log)
 }
 
-// UploadLateArtifacts is UploadArtifacts for an attempt that has ended.
+// UploadLateArtifacts is UploadArtifacts for an attempt that has ended. ctx must come from
+// StallWatch.WatchUpload, since a delivery may take several calls.
 func (a *Attempt) UploadLateArtifacts(ctx context.Context, content *bundle.Packed) (*pb.Bundle, error) {
 	return a.uploadWithRetries(ctx, content, io.Discard)
 }
@@ -50,7 +53,7 @@ func (a *Attempt) uploadWithRetries(ctx context.Context, content *bundle.Packed,
 	defer wait.stop()
 	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for faults, hasTold := 0, false; ; {
-		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, wait.noteProgress)
+		record, err := a.tryUpload(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, wait.noteProgress)
 		wait.noteTry(err)
 		switch why := client.Reason(err); {
 		case err == nil:
@@ -79,16 +82,27 @@ func (a *Attempt) uploadWithRetries(ctx context.Context, content *bundle.Packed,
 	}
 }
 
-// UploadBundle tries once to store a bundle.
-func (a *Attempt) UploadBundle(
+// UploadCache tries once to store a cache.
+func (a *Attempt) UploadCache(ctx context.Context, name string, packed *bundle.Packed) error {
+	ctx, end := a.manager.stalls.WatchUpload(ctx)
+	defer end()
+	_, err := a.tryUpload(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_CACHE, CacheName: name}, packed, nil)
+	return err
+}
+
+// tryUpload tries once to store a bundle.
+func (a *Attempt) tryUpload(
 	ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64),
 ) (record *pb.Bundle, err error) {
 	req.Proof = a.grant.Proof
-	err = a.WithCluster(electionTimeout, func(cluster Cluster) (err error) {
-		if record, err = cluster.UploadBundle(ctx, req, packed, progress); err == nil {
-			countBytes(a.manager.uploaded, record)
-		}
-		return err
+	err = a.manager.stalls.restartIfSlow(ctx, func(ctx context.Context) error {
+		return a.WithCluster(electionTimeout, func(cluster Cluster) (err error) {
+			record, err = cluster.UploadBundle(ctx, req, packed, progress)
+			return err
+		})
 	})
+	if err == nil {
+		countBytes(a.manager.uploaded, record)
+	}
 	return record, err
 }
