@@ -123,7 +123,7 @@ func connectPair(t *testing.T, o *node) (client, server *Conn) {
 			t.Errorf("server: %v", err)
 		}
 	})
-	t.Cleanup(func() { cancel(); sides.Wait() })
+	t.Cleanup(func() { cancel(); _ = a.Close(); sides.Wait() })
 	return client, server
 }
 
