@@ -46,7 +46,7 @@ func newSetup(e *cmdenv.Env) *cobra.Command {
 		PersistentPreRun: func(*cobra.Command, []string) { e.FitsTerminal = true },
 	}
 	c.AddCommand(newSetupSSH(e), newSetupUpgrade(e), newSetupRenew(e), newSetupRemove(e), newSetupReclaim(e),
-		newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
+		newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e), newSetupLogins(e))
 	return c
 }
 

@@ -32,6 +32,7 @@ func newServer(*cmdenv.Env) *cobra.Command        { return needsLinux("server") 
 func newHealth(*cmdenv.Env) *cobra.Command        { return needsLinux("health") }
 func newDev(*cmdenv.Env) *cobra.Command           { return needsLinux("dev") }
 func newBench(*cmdenv.Env) *cobra.Command         { return needsLinux("bench") }
+func newSetupLogins(*cmdenv.Env) *cobra.Command   { return needsLinux("logins") }
 func newSetupRemote(*cmdenv.Env) *cobra.Command   { return needsLinux("remote") }
 func newSetupApply(*cmdenv.Env) *cobra.Command    { return needsLinux("apply") }
 func newOClusterServe(*cmdenv.Env) *cobra.Command { return needsLinux("serve") }

@@ -2,33 +2,57 @@ package engines
 
 import (
 	"os"
+	"os/user"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // reportUnusedLogins logs and returns the logins of the worker's user that no client may use. Nothing else
 // would show a login whose only effect was a higher limit on pulls.
 func (es *Engines) reportUnusedLogins(log hclog.Logger) (unused []string) {
-	mayLeaveGit := len(es.cfg.GitClients) == 0
-	mayLeaveRegistries := len(es.cfg.RegistryClients) == 0 && es.allowsKind("sandbox", "obuilder", "docker")
-	home, err := os.UserHomeDir()
-	if err != nil || !(mayLeaveGit || mayLeaveRegistries) {
-		return nil
-	}
-	found := logins.Find(home)
+	found := es.findLogins(len(es.cfg.GitClients) == 0, len(es.cfg.RegistryClients) == 0)
 	report := func(names []string, flag string) {
 		for _, name := range names {
 			log.Warn("no job uses this login: to lend it, name clients, or '*' for all, in "+flag, "login", name)
 			unused = append(unused, name+" ("+flag+")")
 		}
 	}
-	if mayLeaveGit {
-		report(found.Git, "--git-credentials-for")
-	}
-	if mayLeaveRegistries {
-		report(found.Registries, "--registry-logins-for")
-	}
+	report(found.Git, "--git-credentials-for")
+	report(found.Registries, "--registry-logins-for")
 	return unused
+}
+
+// FindUnlistedLogins returns the logins of this process's user for which cfg has no list of clients, not even an
+// empty one. 0.12.0 and older lend those to all clients. The engines need not be built.
+func (es *Engines) FindUnlistedLogins(cfg workerd.Config) logins.Found {
+	return es.findLogins(cfg.GitClients == nil && !es.teams, cfg.RegistryClients == nil && !es.teams)
+}
+
+// findLogins returns the wanted kinds of login, as far as the worker could use them.
+func (es *Engines) findLogins(wantsGit, wantsRegistries bool) (found logins.Found) {
+	wantsRegistries = wantsRegistries && es.allowsKind("sandbox", "obuilder", "docker")
+	if !wantsGit && !wantsRegistries {
+		return found
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		// Without $HOME, as under the unit of 0.3.0, ssh still finds the user's home, but Docker's logins are not read there.
+		account, err := user.Current()
+		if err != nil {
+			return found
+		}
+		home = account.HomeDir
+		wantsRegistries = wantsRegistries && os.Getenv("DOCKER_CONFIG") != ""
+	}
+	all := logins.Find(home)
+	if wantsGit {
+		found.Git = all.Git
+	}
+	if wantsRegistries {
+		found.Registries = all.Registries
+	}
+	return found
 }

@@ -46,10 +46,14 @@ func (e *Env) ConfirmAtTerminal(doubt string) error {
 		return nil
 	}
 	e.AnnounceRisk(doubt)
-	in, isFile := e.Stdin.(*os.File)
-	canAsk := isFile && term.IsTerminal(in.Fd()) && TerminalWidth(e.Stderr) > 0
-	if canAsk && !e.AskToGoOn() {
+	if e.CanAsk() && !e.AskToGoOn() {
 		return UsageError("nothing has been changed: the answer was not yes")
 	}
 	return nil
+}
+
+// CanAsk reports whether a user at a terminal would see a question, and could answer it.
+func (e *Env) CanAsk() bool {
+	in, isFile := e.Stdin.(*os.File)
+	return isFile && term.IsTerminal(in.Fd()) && TerminalWidth(e.Stderr) > 0
 }

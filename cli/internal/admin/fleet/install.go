@@ -161,7 +161,8 @@ type sshMachine struct {
 	remote     *setup.Remote
 	identity   setup.Identity // the roles that the machine already has in the cluster
 
-	carried setup.Carried // the settings that a new or restored node gets
+	carried        setup.Carried // the settings that a new or restored node gets
+	workerSettings string        // the settings that a new worker gets, as YAML
 
 	version         string // version of weir that the machine has or will get
 	hasOtherVersion bool   // no node of the cluster runs that version
@@ -231,8 +232,12 @@ func (in *installer) checkMachines(ctx context.Context) error {
 		if err != nil {
 			return "", err
 		}
+		leftOut, err := in.chooseWorkerSettings(m, files.worker)
+		if err != nil {
+			return "", err
+		}
 		output, err := in.sendCheck(m, setup.StepCheck, files)
-		return warnings + output, err
+		return warnings + leftOut + output, err
 	}))...)
 }
 
@@ -274,9 +279,7 @@ func (in *installer) workerRequest(m *sshMachine, step setup.Step, files machine
 	teams := in.decideTeams(m, files.worker)
 	req.Teams = teams == TeamsOn
 	req.DeclinesTeams = teams == TeamsOff
-	if m.becomesWorker() {
-		req.Settings = in.inherited.worker.Settings
-	}
+	req.Settings = m.workerSettings
 	return req
 }
 

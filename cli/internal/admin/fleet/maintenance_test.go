@@ -235,3 +235,22 @@ func TestUpgradeNamesTheProgramBehindALink(t *testing.T) {
 		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "starts /opt/weir/weir, directly or through a link")
 	})
 }
+
+func TestUpgradeWithoutTerminalNeedsAnAnswerOnEachLostLogin(t *testing.T) {
+	runInWorld(t, "w2 has logins", func(w *world) {
+		w.findMachine("w2").lostLogins = map[string]string{setup.GitClientsKey: "a key", setup.RegistryClientsKey: "a login"}
+		upgrade := func(o UpgradeOptions) error {
+			o.Parallel = parallel
+			return (&operator{world: w}).run(newBuild, nil, func(ctx context.Context, s *maintenance) error {
+				return (&upgrader{maintenance: s, UpgradeOptions: o}).upgradeCluster(ctx)
+			})
+		}
+		none := []string{}
+		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "linux/w2: a key", "give --git-credentials-for and --registry-logins-for,")
+		w.expectFailure(upgrade(UpgradeOptions{GitClients: none}), cmdenv.ExitUsage, "linux/w2: a login", "give --registry-logins-for,")
+		w.expect(count(w.nodes, isUpgraded) == 0, "a node was upgraded before the answer")
+		testenv.Must(w.t, upgrade(UpgradeOptions{IsDryRun: true}))
+		testenv.Must(w.t, upgrade(UpgradeOptions{GitClients: none, RegistryClients: none}))
+		w.expectUpgraded()
+	})
+}

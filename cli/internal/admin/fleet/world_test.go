@@ -50,7 +50,8 @@ type fakeMachine struct {
 	lockedBy       *fakeShell
 	stored, served *x509.Certificate
 	isGone         bool
-	sshName        string // name under which ssh knows the machine; if empty, the same as name
+	lostLogins     map[string]string // see setup.Lending
+	sshName        string            // name under which ssh knows the machine; if empty, the same as name
 }
 
 type fakeService struct {

@@ -96,20 +96,22 @@ func extractComments(lines []string) (comments string) {
 // checkJoinEdit returns the edited lines as a text, unless the edit has failed or has changed another setting.
 func checkJoinEdit(text string, lines []string) (string, error) {
 	changed := strings.Join(lines, "")
-	if changed == text || !differsOnlyInJoin(text, changed) {
+	if changed == text || !differsOnlyIn(text, changed, "join", "bootstrap-expect") {
 		return "", fmt.Errorf("weir cannot edit join as it is written in %s/%s", configDir, NodeConfig)
 	}
 	return changed, nil
 }
 
-func differsOnlyInJoin(a, b string) bool {
-	var settings [2]map[string]any
+// differsOnlyIn reports whether two valid configurations agree in all but the given keys.
+func differsOnlyIn(a, b string, keys ...string) bool {
+	settings := [2]map[string]any{{}, {}}
 	for i, text := range []string{a, b} {
 		if yaml.Unmarshal([]byte(textfile.String([]byte(text))), &settings[i]) != nil {
 			return false
 		}
-		delete(settings[i], "join")
-		delete(settings[i], "bootstrap-expect")
+		for _, key := range keys {
+			delete(settings[i], key)
+		}
 	}
 	return reflect.DeepEqual(settings[0], settings[1])
 }

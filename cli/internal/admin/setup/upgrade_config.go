@@ -14,7 +14,8 @@ import (
 // current configuration. The check runs with the unit's user, variables and arguments, but without
 // its mounts and credentials, so it can fail wrongly. A failure is therefore only a warning if the
 // installed weir fails the check too, although the service is running with the same files.
-func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err error) {
+// A worker is checked without the lists that the upgrade deletes.
+func (r *Remote) CheckStagedConfig(s Service, p Process, u *Upgrade) (warning string, err error) {
 	unit, err := r.readUnitSettings(s, p)
 	if err != nil {
 		return "", err
@@ -27,6 +28,9 @@ func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err er
 	if s == WorkerService {
 		check = r.checkWorkerConfig
 		config = WorkerConfigPath
+		for _, key := range u.Lending.Refused {
+			unit.arguments = append(unit.arguments, "--"+key+"=") // A flag overrides the same key in the file.
+		}
 	}
 	refusal := check(unit, stagedForService)
 	if refusal == nil {
@@ -102,10 +106,10 @@ cat "$area/said"`
 
 const successMark = "weir-has-succeeded"
 
-// runAsService runs program with the unit's user, variables and arguments, plus one more argument.
+// runAsService runs program with the unit's user, variables and arguments, plus more arguments.
 // program is inserted into the script as it is, so it must already be quoted for sh.
-func (r *Remote) runAsService(unit unitSettings, program, argument string) (output string, hasSucceeded bool, err error) {
-	arguments := slices.Concat(unit.arguments, []string{argument})
+func (r *Remote) runAsService(unit unitSettings, program string, more ...string) (output string, hasSucceeded bool, err error) {
+	arguments := slices.Concat(unit.arguments, more)
 	output, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")),
 		quoteWords(unit.runFlags), program, quoteWords(arguments)))
 	if err != nil {

@@ -128,6 +128,9 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	if err != nil {
 		return c, err
 	}
+	if err := m.checkLendsToNamed(w); err != nil {
+		return c, err
+	}
 	if old, ok := m.readUneditedWorker(); ok && cmp.Or(w.Name, old.Name) == old.Name && cmp.Or(w.Slots, old.Slots) == old.Slots {
 		now := old
 		now.Teams = (old.Teams || w.Teams) && !w.DeclinesTeams
@@ -149,6 +152,16 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 			WorkerConfigPath)
 	}
 	return c, err
+}
+
+// checkLendsToNamed returns an error if the worker is to get teams, with which it would refuse its '*'.
+func (m Machine) checkLendsToNamed(w Worker) error {
+	text, _ := m.readIfExists(WorkerConfigPath) // checkConfig reports the error
+	if keys := findListsForAll(string(text)); w.Teams && len(keys) > 0 {
+		return fmt.Errorf("a worker with teams lends no login to all clients: delete %s from %s, or add --teams=false",
+			strings.Join(keys, " and "), WorkerConfigPath)
+	}
+	return nil
 }
 
 // readUneditedWorker reads the worker's settings back from its configuration. ok reports whether
