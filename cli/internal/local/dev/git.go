@@ -37,7 +37,11 @@ func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// serveGit serves all repositories below root with git's HTTP backend.
+// exportMark is the file by which a repository allows serveGit to serve it.
+const exportMark = "git-daemon-export-ok"
+
+// serveGit serves the repositories below root that have an exportMark, with git's HTTP backend. Every local user
+// can connect, and the workers' clones of private repositories are below root too.
 func serveGit(ctx context.Context, root string) (url string, stop func() error, err error) {
 	path, err := exec.LookPath("git")
 	if err != nil {
@@ -51,7 +55,7 @@ func serveGit(ctx context.Context, root string) (url string, stop func() error, 
 		Handler: &cgi.Handler{
 			Path: path, Args: []string{"http-backend"}, Stderr: io.Discard,
 			Env: []string{
-				"GIT_PROJECT_ROOT=" + root, "GIT_HTTP_EXPORT_ALL=1", "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull,
+				"GIT_PROJECT_ROOT=" + root, "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull,
 				"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*",
 			},
 		},

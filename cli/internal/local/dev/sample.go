@@ -49,6 +49,9 @@ func makeSampleRepository(ctx context.Context, dir string, withRecipes bool) (co
 			return "", err
 		}
 	}
+	if err := os.WriteFile(filepath.Join(dir, sampleRepository, exportMark), nil, 0o644); err != nil {
+		return "", fmt.Errorf("make the sample repository: %w", err)
+	}
 	return runGit(ctx, source, "rev-parse", "HEAD")
 }
 
