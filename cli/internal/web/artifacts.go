@@ -33,6 +33,8 @@ const (
 
 var errArtifactsBusy = errors.New("too many artifacts are being read at once: try again later, or use weir job download")
 
+var errArtifactsNotPublic = errors.New("the artifacts of this job are not public: sign in, or use weir job download")
+
 // artifactList is one page of the list of a job's artifacts.
 type artifactList struct {
 	Job   uint64
@@ -69,6 +71,21 @@ func openArtifacts(
 	}
 	release, err = budget.reserveMemory(ctx, estimateReaderMemory(record.Manifest))
 	return reader, record.Manifest, release, err
+}
+
+// checkArtifactsPublic refuses an anonymous visitor the artifacts of a job whose test reports have a secret.
+func checkArtifactsPublic(ctx context.Context, v *viewer, job uint64) error {
+	if !v.isAnonymous {
+		return nil
+	}
+	hasSecret, err := cachedQuery(ctx, v.connection, fmt.Sprint("secret in reports ", job), func(ctx context.Context, cl *client.Client) (bool, error) {
+		record, err := cl.Files().FindBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: job}})
+		return record.GetManifest().GetSecretInReports(), err
+	})
+	if err == nil && hasSecret {
+		return errArtifactsNotPublic
+	}
+	return err
 }
 
 // estimateReaderMemory estimates the bytes that a bundle reader needs for its index and for the
@@ -163,16 +180,19 @@ func isUnprintable(r rune) bool { return r == '\ufffd' || !strconv.IsPrint(r) }
 // previewArtifacts returns the first artifacts of a job. It returns nil if there are too many, or
 // if reading them is slow or fails. The job's page is useful without them, and it links to the full
 // list, which shows the error.
-func (s *Server) previewArtifacts(ctx context.Context, a *connection, j *pb.Job) *artifactList {
-	if j.GetArtifacts().GetBundle() == "" || j.Artifacts.Files > maxPreviewEntries {
-		return nil
+func (s *Server) previewArtifacts(ctx context.Context, v *viewer, j *pb.Job) (_ *artifactList, areWithheld bool) {
+	if j.GetArtifacts().GetBundle() == "" {
+		return nil, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	list, _ := cachedQuery(ctx, a, fmt.Sprint("artifacts ", j.Id), func(ctx context.Context, cl *client.Client) (*artifactList, error) {
+	if err := checkArtifactsPublic(ctx, v, j.Id); err != nil || j.Artifacts.Files > maxPreviewEntries {
+		return nil, errors.Is(err, errArtifactsNotPublic)
+	}
+	list, _ := cachedQuery(ctx, v.connection, fmt.Sprint("artifacts ", j.Id), func(ctx context.Context, cl *client.Client) (*artifactList, error) {
 		return s.listArtifacts(ctx, cl, j.Id, 1, artifactsShown)
 	})
-	return list
+	return list, false
 }
 
 func (s *Server) artifactsPage(r *http.Request, v *viewer) (*page, error) {
@@ -188,6 +208,9 @@ func (s *Server) artifactsPage(r *http.Request, v *viewer) (*page, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 3*callTimeout)
 	defer cancel()
+	if err := checkArtifactsPublic(ctx, v, id); err != nil {
+		return nil, err
+	}
 	list, err := s.listArtifacts(ctx, v.client, id, number, artifactsPerPage)
 	if err != nil {
 		return nil, err

@@ -81,6 +81,20 @@ func TestOnlyVisitorsWhoSignInLearnOfASecretInAReport(t *testing.T) {
 			t.Errorf("the public page has %q:\n%s", word, text)
 		}
 	}
+	if strings.Contains(text, "junit.xml</a>") {
+		t.Errorf("the public page lists the report:\n%s", text)
+	}
+	jobsOnly, _ := w.serve(web.Options{Capability: w.Admin, BaseURL: "http://ci.example.org", PublicJobs: true})
+	for _, site := range []string{at, jobsOnly} {
+		for _, path := range []string{"/artifacts", "/artifact?name=junit.xml", "/artifacts.tar"} {
+			if code, _, _ := w.newVisitor(site).request(page+path, nil, signedAs(s.ci)); code != http.StatusOK {
+				t.Errorf("%s, signed in: status %d", path, code)
+			}
+			if code, _, text := w.newVisitor(site).request(page+path, nil); code != http.StatusForbidden || strings.Contains(text, "swordfish") {
+				t.Errorf("%s, anonymous: status %d\n%s", path, code, text)
+			}
+		}
+	}
 }
 
 func (s *artifactSite) runShell(script string, args ...string) {

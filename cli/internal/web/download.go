@@ -62,6 +62,9 @@ func (s *Server) withArtifacts(r *http.Request, v *viewer, send func(job uint64,
 	if err != nil {
 		return err
 	}
+	if err := checkArtifactsPublic(r.Context(), v, id); err != nil {
+		return err
+	}
 	leave, err := s.downloads.acquireStream(streamQuota{v.streams.key, maxDownloadsPerViewer})
 	if err != nil {
 		return errArtifactsBusy

@@ -46,6 +46,8 @@ type jobData struct {
 
 	// Deletions are the commands that delete a secret in the test reports. Anonymous visitors get none.
 	Deletions []string
+	// WithholdsArtifacts says that this visitor may not read the job's artifacts.
+	WithholdsArtifacts bool
 }
 
 // LinkHost returns the site of the CI run that submitted the job.
@@ -105,7 +107,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	if path := hintBadgePath(j); path != "" {
 		d.Badge = s.publicURL(r) + path
 	}
-	d.Preview = s.previewArtifacts(r.Context(), v.connection, j)
+	d.Preview, d.WithholdsArtifacts = s.previewArtifacts(r.Context(), v, j)
 	d.Shell = jobspec.OfferShell(j, time.Now(), func() (*pb.Pool, error) {
 		query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.Pool, error) {
 			return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: stale})

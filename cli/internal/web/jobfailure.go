@@ -79,7 +79,7 @@ func (s *Server) readReports(ctx context.Context, v *viewer, j *pb.Job) *failure
 }
 
 // listDeletions returns the commands that delete the secret in a job's test reports, if there is one. An
-// anonymous visitor can download the artifacts too, and must not be told that they are worth it.
+// anonymous visitor can neither read nor delete the artifacts.
 func listDeletions(ctx context.Context, v *viewer, j *pb.Job, report *failure.Report) []string {
 	if report == nil || !report.HasSecret || v.isAnonymous {
 		return nil

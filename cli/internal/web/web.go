@@ -280,6 +280,8 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusRequestEntityTooLarge, "The form is too large"
 	case errors.Is(err, errCannotRead), errors.As(err, &shared):
 		return http.StatusForbidden, "Your capability does not allow this"
+	case errors.Is(err, errArtifactsNotPublic):
+		return http.StatusForbidden, "These artifacts are not public"
 	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
 	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets), errors.Is(err, rerun.ErrStreams):
