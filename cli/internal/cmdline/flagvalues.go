@@ -73,12 +73,14 @@ func (v *checkedValue) Set(text string) error {
 			return err
 		}
 	}
+	if IsRepeatable(v.Value) { // String would format all of its values
+		return v.setNormalized(text)
+	}
 	before := v.String()
 	if err := v.setNormalized(text); err != nil {
 		return err
 	}
-	mayWarn := v.isSet && !v.warned && !IsRepeatable(v.Value)
-	if mayWarn && v.String() != before {
+	if v.isSet && !v.warned && v.String() != before {
 		v.warned = true
 		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: "+
 			"only the last is used\n", v.name)
