@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math"
 	"os"
 	"path"
@@ -21,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -97,9 +99,11 @@ func describeStep(spec *pb.JobSpec, prepare string) stepRecord {
 }
 
 // readFile creates the file if necessary, so that a step that could not be recorded does not start.
-func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) error {
+func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (err error) {
 	if dir == "" {
-		dir = chooseHistoryDir(ctx, treeRoot)
+		if dir, err = chooseHistoryDir(ctx, treeRoot); err != nil {
+			return err
+		}
 	}
 	h.file = filepath.Join(dir, fmt.Sprintf("weir-steps-%.16x", sha256.Sum256([]byte(ciJob+"\x00"+treeRoot))))
 	file, err := os.OpenFile(h.file, os.O_RDWR|os.O_CREATE, 0o600)
@@ -121,13 +125,34 @@ func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) err
 	return nil
 }
 
-func chooseHistoryDir(ctx context.Context, treeRoot string) string {
+func chooseHistoryDir(ctx context.Context, treeRoot string) (string, error) {
 	dir, err := upload.MakeCacheDir(ctx, "ci-steps", treeRoot)
 	if err != nil { // in an image without root, the user often has no home
-		return os.TempDir()
+		dir = filepath.Join(os.TempDir(), fmt.Sprint("weir-ci-steps-", os.Geteuid()))
+		if err := makePrivateDir(dir); err != nil {
+			return "", err
+		}
 	}
 	upload.RemoveExpired(dir, isHistoryFile, historyTimeout)
-	return dir
+	return dir, nil
+}
+
+// makePrivateDir makes a directory in a place that all users share. It refuses one that another user has put
+// there, or could write to: that user could remove steps, or make weir append to any file through a link.
+func makePrivateDir(dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return err
+	}
+	owner, _, hasOwner := osfile.OwnerOf(info) // on Windows, each user has a temporary directory
+	isOpenToOthers := hasOwner && (owner != os.Geteuid() || info.Mode()&0o077 != 0)
+	if !info.IsDir() || isOpenToOthers {
+		return fmt.Errorf("%s is not a directory that only this user can use", dir)
+	}
+	return nil
 }
 
 // RecordJob adds this step, which has submitted a job.
