@@ -123,6 +123,21 @@ func Make(dir string, mode fs.FileMode) error {
 	return osfile.SetDirMode(dir, mode)
 }
 
+// IgnoreFile is the file that MakeForKeys puts into a new directory.
+const IgnoreFile = ".gitignore"
+
+// MakeForKeys makes a missing directory that only its owner can use, and that git ignores, so that no commit and no
+// upload gets its files. It changes no directory that exists.
+func MakeForKeys(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return os.MkdirAll(dir, 0o700) // fails if it is no directory
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, IgnoreFile), []byte("# This directory has private keys.\n*\n"), 0o600)
+}
+
 func isMarked(dir string) bool {
 	info, err := os.Lstat(filepath.Join(dir, Mark))
 	return err == nil && info.Mode().IsRegular()

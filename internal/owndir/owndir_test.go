@@ -23,6 +23,18 @@ func modeOf(t *testing.T, path string) os.FileMode {
 
 var layout = Layout{Mode: 0o711, Holds: Named(`own-\d`)}
 
+func TestMakeForKeysIgnoresOnlyANewDirectory(t *testing.T) {
+	existing := t.TempDir()
+	for dir, isIgnored := range map[string]bool{existing: false, filepath.Join(existing, "a", "tls"): true} {
+		if err := MakeForKeys(dir); err != nil {
+			t.Fatal(err)
+		}
+		if rules, _ := os.ReadFile(filepath.Join(dir, IgnoreFile)); strings.HasSuffix(string(rules), "\n*\n") != isIgnored {
+			t.Errorf("%s has the rules %q", dir, rules)
+		}
+	}
+}
+
 func TestClaimTakesOnlyWhatIsWeirs(t *testing.T) {
 	for entries, taken := range map[string]bool{"": true, "lost+found": true, "own-1 own-2": true, "own-1 thesis": false, "own-12": false, ".hidden": false} {
 		dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")

@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -266,7 +267,7 @@ func (in *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 // writeNewPlan creates and fills the cluster directory. It fails if another run of weir setup has
 // written a plan there in the meantime.
 func (in *installer) writeNewPlan(ctx context.Context) (err error) {
-	if err := os.MkdirAll(string(in.dir), 0o700); err != nil {
+	if err := owndir.MakeForKeys(string(in.dir)); err != nil {
 		return err
 	}
 	if in.unlock, err = in.dir.lockDir(ctx); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/capfile"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -104,11 +105,11 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	return f, nil
 }
 
-// checkIsEmpty returns an error if the directory contains anything but the lock file. It is called
-// for a directory without a plan.
+// checkIsEmpty returns an error if the directory contains anything but the files with which weir begins one.
+// It is called for a directory without a plan.
 func (d clusterDir) checkIsEmpty() error {
 	entries, _ := os.ReadDir(string(d)) // A missing directory counts as empty.
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile && e.Name() != owndir.IgnoreFile }) {
 		return cmdenv.UsageError("%s is not empty, and has no plan: name a new directory with --dir", d)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -146,7 +147,7 @@ func (r *reclaimer) writeDirectory(ctx context.Context) (err error) {
 
 // beginDirectory creates and locks the directory, and records in reclaimFile which CAs the nodes trust now.
 func (r *reclaimer) beginDirectory(ctx context.Context) error {
-	if err := os.MkdirAll(string(r.dir), 0o700); err != nil {
+	if err := owndir.MakeForKeys(string(r.dir)); err != nil {
 		return err
 	}
 	if err := r.lockDirectory(ctx); err != nil {

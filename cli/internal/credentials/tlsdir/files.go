@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
@@ -28,7 +29,7 @@ const (
 
 // CreateCA writes a new CA and a gossip key to a directory.
 func CreateCA(dir, name string, valid time.Duration) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := owndir.MakeForKeys(dir); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
 	ca, err := mtls.NewAuthority(name, valid)
