@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -26,6 +27,7 @@ import (
 func TestMain(m *testing.M) {
 	supervise.Main()
 	watchdog.Main()
+	testenv.LeaveCI()
 	os.Exit(m.Run())
 }
 

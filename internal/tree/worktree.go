@@ -33,9 +33,10 @@ type WorkingTree struct {
 	// Skip gets each name that git lists, and that cannot be sent.
 	Skip func(name, reason string)
 
-	// Repositories and Ignored are results, which List fills in.
+	// Repositories, Ignored and Untracked are results, which List fills in.
 	Repositories []string // each repository's root, outer before nested; "" is the root
 	Ignored      []string // names that git ignores; a directory stands for all of its content
+	Untracked    []string // names that git neither tracks nor ignores, in no order; some may not have been visited
 
 	countsSubdirs bool // a directory's link count includes its subdirectories, as on ext4
 }
@@ -76,6 +77,9 @@ func (t *WorkingTree) listRepository(ctx context.Context, repoRoot string) error
 	}
 	if isRepoRoot {
 		t.Repositories = append(t.Repositories, repoRoot)
+	}
+	for _, name := range git.untracked {
+		t.Untracked = append(t.Untracked, joinName(repoRoot, name))
 	}
 	if t.ListsIgnored {
 		defer t.startListingIgnored(ctx, git, repoRoot)()
@@ -266,6 +270,7 @@ func (t *WorkingTree) listWithoutGit(ctx context.Context) error {
 				continue
 			}
 			if err == nil {
+				t.Untracked = append(t.Untracked, name)
 				err = t.Visit(name, info, false)
 			}
 			if err == nil && info.IsDir() {

@@ -17,6 +17,8 @@ type gitDir struct {
 	dir     string
 	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
+	untracked []string // the names from listFiles that are not in git's index, in no order
+
 	stillIgnored NameSet // names from StillIgnoredFile; set by listFilesAndStillIgnored
 	prefix       string  // path from the repository's root to dir, which the names in stillIgnored start with
 }
@@ -32,7 +34,7 @@ func (g *gitDir) close() {
 func (g *gitDir) listFiles(ctx context.Context) (names []string, isRepoRoot bool, err error) {
 	var listErr error
 	var listing sync.WaitGroup
-	listing.Go(func() { names, listErr = g.runLsFiles(ctx, "--cached") })
+	listing.Go(func() { names, listErr = g.listTrackedAndUntracked(ctx) })
 	place, err := g.runGit(ctx, "", "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	listing.Wait()
 	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
@@ -53,7 +55,7 @@ func (g *gitDir) listFiles(ctx context.Context) (names []string, isRepoRoot bool
 	if err := g.makeScratchRepository(ctx); err != nil {
 		return nil, false, err
 	}
-	names, err = g.runLsFiles(ctx, "--cached")
+	names, err = g.listTrackedAndUntracked(ctx)
 	return names, false, err
 }
 
@@ -101,16 +103,31 @@ func (g *gitDir) listExecutables(ctx context.Context) (map[string]bool, error) {
 	return names, err
 }
 
+// listTrackedAndUntracked returns the sorted names that git tracks or would add, and sets g.untracked.
+func (g *gitDir) listTrackedAndUntracked(ctx context.Context) (names []string, err error) {
+	names, g.untracked, err = g.runTaggedLsFiles(ctx, "--cached")
+	return names, err
+}
+
 func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, error) {
-	out, err := g.runGit(ctx, "", append([]string{"ls-files", "-z", "--others", "--exclude-standard"}, options...)...)
-	var names []string
-	for name := range strings.SplitSeq(out, "\x00") {
-		if name != "" {
-			names = append(names, strings.TrimSuffix(name, "/"))
+	names, _, err := g.runTaggedLsFiles(ctx, options...)
+	return names, err
+}
+
+func (g *gitDir) runTaggedLsFiles(ctx context.Context, options ...string) (names, untracked []string, err error) {
+	out, err := g.runGit(ctx, "", append([]string{"ls-files", "-z", "-t", "--others", "--exclude-standard"}, options...)...)
+	for line := range strings.SplitSeq(out, "\x00") {
+		tag, name, ok := strings.Cut(strings.TrimSuffix(line, "/"), " ")
+		if !ok {
+			continue
+		}
+		names = append(names, name)
+		if tag == "?" {
+			untracked = append(untracked, name)
 		}
 	}
 	slices.SortFunc(names, CompareNames)
-	return slices.Compact(names), err // a file with a merge conflict is listed several times
+	return slices.Compact(names), untracked, err // a file with a merge conflict is listed several times
 }
 
 // runGit runs git in the directory. It tries again if a directory was moved or removed just as git

@@ -30,6 +30,9 @@ type Selection struct {
 	// Repositories lists the top directories of the repositories in a working tree, parents before
 	// nested repositories. The root of the working tree is "".
 	Repositories []string
+	// Untracked lists the files and links of a working tree that git does not track, and that no
+	// pattern of TreeOptions.Include names. It has the order of Entries.
+	Untracked []string
 
 	added map[string][]byte // content of the files from AddFile, by name
 }

@@ -89,6 +89,10 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 		_, found := findEntry(all.Entries, name)
 		return found
 	})
+	all.Untracked = slices.DeleteFunc(all.Untracked, func(name string) bool {
+		_, found := findEntry(more.selection.Entries, name)
+		return found
+	})
 	return s.limits.Check(all.Files(), all.Bytes)
 }
 
@@ -107,6 +111,11 @@ func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOpti
 	s.selection.Repositories = working.Repositories
 	s.selection.Ignored = working.Ignored
 	sortEntries(s.selection.Entries)
+	s.selection.Untracked = slices.DeleteFunc(working.Untracked, func(name string) bool {
+		i, found := findEntry(s.selection.Entries, name)
+		return !found || s.selection.Entries[i].Type == Dir
+	})
+	slices.SortFunc(s.selection.Untracked, compareNames)
 	return err
 }
 

@@ -39,7 +39,9 @@ type UploadPlan struct {
 	// The cluster was asked for the pool's limits.
 	LimitsChecked bool `protobuf:"varint,8,opt,name=limits_checked,json=limitsChecked,proto3" json:"limits_checked,omitempty"`
 	// The variables of the CI system that the job would get, each as NAME=VALUE.
-	CiVariables   []string `protobuf:"bytes,9,rep,name=ci_variables,json=ciVariables,proto3" json:"ci_variables,omitempty"`
+	CiVariables []string `protobuf:"bytes,9,rep,name=ci_variables,json=ciVariables,proto3" json:"ci_variables,omitempty"`
+	// The untracked files that may hold secrets. A real run refuses the upload if there is one. files has them too.
+	Doubtful      []*DoubtfulFile `protobuf:"bytes,10,rep,name=doubtful,proto3" json:"doubtful,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,65 @@ func (x *UploadPlan) GetCiVariables() []string {
 	return nil
 }
 
+func (x *UploadPlan) GetDoubtful() []*DoubtfulFile {
+	if x != nil {
+		return x.Doubtful
+	}
+	return nil
+}
+
+type DoubtfulFile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DoubtfulFile) Reset() {
+	*x = DoubtfulFile{}
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DoubtfulFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DoubtfulFile) ProtoMessage() {}
+
+func (x *DoubtfulFile) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DoubtfulFile.ProtoReflect.Descriptor instead.
+func (*DoubtfulFile) Descriptor() ([]byte, []int) {
+	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DoubtfulFile) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DoubtfulFile) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type PlannedFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -151,7 +212,7 @@ type PlannedFile struct {
 
 func (x *PlannedFile) Reset() {
 	*x = PlannedFile{}
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[1]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -163,7 +224,7 @@ func (x *PlannedFile) String() string {
 func (*PlannedFile) ProtoMessage() {}
 
 func (x *PlannedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[1]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -176,7 +237,7 @@ func (x *PlannedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedFile.ProtoReflect.Descriptor instead.
 func (*PlannedFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PlannedFile) GetName() string {
@@ -234,7 +295,7 @@ type PlannedRepository struct {
 
 func (x *PlannedRepository) Reset() {
 	*x = PlannedRepository{}
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[2]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -246,7 +307,7 @@ func (x *PlannedRepository) String() string {
 func (*PlannedRepository) ProtoMessage() {}
 
 func (x *PlannedRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[2]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -259,7 +320,7 @@ func (x *PlannedRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRepository.ProtoReflect.Descriptor instead.
 func (*PlannedRepository) Descriptor() ([]byte, []int) {
-	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PlannedRepository) GetDirectory() string {
@@ -346,7 +407,7 @@ type WithheldFile struct {
 
 func (x *WithheldFile) Reset() {
 	*x = WithheldFile{}
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[3]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -358,7 +419,7 @@ func (x *WithheldFile) String() string {
 func (*WithheldFile) ProtoMessage() {}
 
 func (x *WithheldFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_uploadplan_proto_msgTypes[3]
+	mi := &file_weir_v1_uploadplan_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -371,7 +432,7 @@ func (x *WithheldFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithheldFile.ProtoReflect.Descriptor instead.
 func (*WithheldFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_uploadplan_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WithheldFile) GetName() string {
@@ -399,7 +460,7 @@ var File_weir_v1_uploadplan_proto protoreflect.FileDescriptor
 
 const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\n" +
-	"\x18weir/v1/uploadplan.proto\x12\aweir.v1\"\xe9\x02\n" +
+	"\x18weir/v1/uploadplan.proto\x12\aweir.v1\"\x9c\x03\n" +
 	"\n" +
 	"UploadPlan\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12*\n" +
@@ -410,7 +471,12 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\bwithheld\x18\x06 \x03(\v2\x15.weir.v1.WithheldFileR\bwithheld\x12!\n" +
 	"\fsecret_files\x18\a \x03(\tR\vsecretFiles\x12%\n" +
 	"\x0elimits_checked\x18\b \x01(\bR\rlimitsChecked\x12!\n" +
-	"\fci_variables\x18\t \x03(\tR\vciVariables\"i\n" +
+	"\fci_variables\x18\t \x03(\tR\vciVariables\x121\n" +
+	"\bdoubtful\x18\n" +
+	" \x03(\v2\x15.weir.v1.DoubtfulFileR\bdoubtful\":\n" +
+	"\fDoubtfulFile\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"i\n" +
 	"\vPlannedFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1c\n" +
@@ -447,22 +513,24 @@ func file_weir_v1_uploadplan_proto_rawDescGZIP() []byte {
 	return file_weir_v1_uploadplan_proto_rawDescData
 }
 
-var file_weir_v1_uploadplan_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_weir_v1_uploadplan_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_weir_v1_uploadplan_proto_goTypes = []any{
 	(*UploadPlan)(nil),        // 0: weir.v1.UploadPlan
-	(*PlannedFile)(nil),       // 1: weir.v1.PlannedFile
-	(*PlannedRepository)(nil), // 2: weir.v1.PlannedRepository
-	(*WithheldFile)(nil),      // 3: weir.v1.WithheldFile
+	(*DoubtfulFile)(nil),      // 1: weir.v1.DoubtfulFile
+	(*PlannedFile)(nil),       // 2: weir.v1.PlannedFile
+	(*PlannedRepository)(nil), // 3: weir.v1.PlannedRepository
+	(*WithheldFile)(nil),      // 4: weir.v1.WithheldFile
 }
 var file_weir_v1_uploadplan_proto_depIdxs = []int32{
-	1, // 0: weir.v1.UploadPlan.files:type_name -> weir.v1.PlannedFile
-	2, // 1: weir.v1.UploadPlan.repositories:type_name -> weir.v1.PlannedRepository
-	3, // 2: weir.v1.UploadPlan.withheld:type_name -> weir.v1.WithheldFile
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 0: weir.v1.UploadPlan.files:type_name -> weir.v1.PlannedFile
+	3, // 1: weir.v1.UploadPlan.repositories:type_name -> weir.v1.PlannedRepository
+	4, // 2: weir.v1.UploadPlan.withheld:type_name -> weir.v1.WithheldFile
+	1, // 3: weir.v1.UploadPlan.doubtful:type_name -> weir.v1.DoubtfulFile
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_uploadplan_proto_init() }
@@ -476,7 +544,7 @@ func file_weir_v1_uploadplan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_uploadplan_proto_rawDesc), len(file_weir_v1_uploadplan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

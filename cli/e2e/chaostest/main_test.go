@@ -46,6 +46,7 @@ func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() && !isCrowd
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	testenv.LeaveCI()
 	err := placeHosts(*layout)
 	switch {
 	case err != nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
 	"github.com/weirbuild/weir/cli/internal/submit/cistep"
 	"github.com/weirbuild/weir/proto/client"
@@ -14,7 +15,7 @@ import (
 func (o *Options) addCIRun(spec *pb.JobSpec) {
 	isRunWithCI := o.files.IsCheckout
 	runsCommand := spec.GetCommand() != nil || spec.GetSandbox() != nil
-	if isRunWithCI && runsCommand && isInCI(os.Getenv) {
+	if isRunWithCI && runsCommand && cmdenv.IsInCI(os.Getenv) {
 		spec.CiRun = &pb.CIRun{
 			Variables:     cistep.ListVariables(os.LookupEnv, jobspec.CommandOf(spec).GetEnv()),
 			ChecksSources: !o.detach && !o.workspace.NoWriteBack,

@@ -240,7 +240,7 @@ func (o *Options) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	}
 	t.declare(InRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
-		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
+		"also upload the files that match this `pattern`, although git ignores them, or they are untracked and may hold secrets; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
 	t.declare(inAll).StringVar(&o.gitHistory, "git-history", "",
 		"give `all` to send every older file with .git, as git blame and git log -p need")

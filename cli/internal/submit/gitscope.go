@@ -13,7 +13,7 @@ import (
 func (o *Options) chooseGitScope(f *pflag.FlagSet) error {
 	scope := &o.files.GitScope
 	scope.AllRefs = o.ci != "none"
-	scope.OnlyPushed = o.ci == "auto" && !isInCI(os.Getenv)
+	scope.OnlyPushed = scope.AllRefs && !cmdenv.IsInCI(os.Getenv)
 	if scope.AllRefs && !scope.OnlyPushed {
 		scope.Bases = cistep.ListBases(os.Getenv)
 	}
@@ -30,18 +30,4 @@ func (o *Options) chooseGitScope(f *pflag.FlagSet) error {
 	scope.AllFiles = true
 	o.files.PrefersGit = false // The job must not run without it.
 	return nil
-}
-
-// isInCI reports whether the environment is that of a CI system.
-func isInCI(get func(variable string) string) bool {
-	for _, system := range cmdenv.CISystems {
-		if get(system.Variable) == "true" {
-			return true
-		}
-	}
-	return isInJenkins(get) || get("CI") != ""
-}
-
-func isInJenkins(get func(variable string) string) bool {
-	return get("JENKINS_URL") != "" || get("JENKINS_HOME") != ""
 }

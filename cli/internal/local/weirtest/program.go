@@ -72,6 +72,7 @@ var programDir string
 
 // Main runs the tests of a package that uses Program, and returns the exit code. Call it from TestMain.
 func Main(m *testing.M) int {
+	testenv.LeaveCI()
 	dir, remove, err := local.MakeDir("weir-test-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -1,9 +1,9 @@
 package cistep
 
 import (
-	"cmp"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -48,7 +48,7 @@ func FindBranch(get func(variable string) string) (b Branch) {
 		if number := get("BUILDKITE_PULL_REQUEST"); number != "false" {
 			b.PullRequest = number
 		}
-	case isInJenkins(get):
+	case cmdenv.IsInJenkins(get):
 		// Only a multibranch pipeline sets BRANCH_NAME. GIT_BRANCH does not tell a branch from a
 		// pull request.
 		b = Branch{Name: get("BRANCH_NAME"), PullRequest: get("CHANGE_ID"), Commit: get("GIT_COMMIT")}
@@ -77,14 +77,10 @@ func FindTag(get func(variable string) string) string {
 		return get("CI_COMMIT_TAG")
 	case get("BUILDKITE") == "true":
 		return get("BUILDKITE_TAG")
-	case isInJenkins(get):
+	case cmdenv.IsInJenkins(get):
 		return get("TAG_NAME")
 	}
 	return ""
-}
-
-func isInJenkins(get func(variable string) string) bool {
-	return cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != ""
 }
 
 var pullRequestRef = lazyregexp.New(`^refs/pull/(\d+)/(merge|head)$`)

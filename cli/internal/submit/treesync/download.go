@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -46,6 +47,9 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 				return backupDir, err
 			}
 			got, kept, err = to.unpackProtectingTree(ctx, e, reader, root, options)
+			if err == nil && cmdenv.IsInCI(os.Getenv) {
+				recordDownload(ctx, e, reader, to, options, got, kept)
+			}
 		}
 		if err != nil {
 			bad, _ = errors.AsType[*bundle.NameError](err)
@@ -79,6 +83,37 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"),
 		ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
+}
+
+// recordDownload notes which files weir itself has written, so that later steps of a CI job may upload them.
+func recordDownload(
+	ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, to Destination, o bundle.UnpackOptions, got *bundle.Unpacked, kept []string,
+) {
+	isLeftOut := map[string]bool{}
+	for _, name := range kept {
+		isLeftOut[name] = true
+	}
+	for _, s := range got.Skipped {
+		isLeftOut[s.Name] = true
+	}
+	entries, err := reader.Entries(ctx)
+	if err == nil {
+		entries, _, err = bundle.Filter(entries, o.Patterns)
+	}
+	var names []string
+	for _, entry := range entries {
+		isWanted := o.Only == nil || o.Only(entry.Name)
+		if entry.Type != bundle.Dir && isWanted && !isLeftOut[entry.Name] {
+			names = append(names, entry.Name)
+		}
+	}
+	if err == nil {
+		err = upload.RecordWritten(ctx, to.String(), names)
+	}
+	if err != nil {
+		e.EndProgress()
+		e.PrintStatus("warning: a later weir run needs --include for these artifacts, unless git ignores them: %v", err)
+	}
 }
 
 // unpackProtectingTree unpacks artifacts into root. If a downloaded .gitignore stops ignoring some of the

@@ -23,7 +23,11 @@ func PrintPlan(t *ui.Table, plan *pb.UploadPlan) {
 	t.Line("The job would get %s, %s.", ui.Count(len(plan.Files), "file", "files"), ui.Size(plan.Bytes))
 	bySize := slices.SortedStableFunc(slices.Values(plan.Files), func(a, b *pb.PlannedFile) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	printList(t, "Largest:", describeFiles(bySize[:min(len(bySize), maxLargestFiles)]))
-	untracked := slices.DeleteFunc(slices.Clone(plan.Files), func(f *pb.PlannedFile) bool { return !f.Untracked })
+	isDoubtful := map[string]bool{}
+	for _, f := range plan.Doubtful {
+		isDoubtful[f.Name] = true
+	}
+	untracked := slices.DeleteFunc(slices.Clone(plan.Files), func(f *pb.PlannedFile) bool { return !f.Untracked || isDoubtful[f.Name] })
 	printList(t, "Untracked, and sent:", describeFiles(untracked))
 	if len(plan.Repositories) == 0 {
 		t.Line("\nIt would get no .git.")
@@ -39,6 +43,11 @@ func PrintPlan(t *ui.Table, plan *pb.UploadPlan) {
 	}
 	for _, variable := range plan.CiVariables {
 		t.Line("  %s", variable)
+	}
+	if len(plan.Doubtful) > 0 {
+		t.Line("")
+		printList(t, "A real run would stop, because these untracked files may hold secrets:", describeDoubtful(plan.Doubtful))
+		t.Line("%s", doubtfulAdvice)
 	}
 }
 

@@ -37,7 +37,7 @@ type FileOptions struct {
 	Tree               *WorkingTree // the working tree for weir run; nil for weir submit
 	Quiet              bool         // print only warnings and unusual events
 	IsBrief            bool         // a person watches weir run: name no upload, and the ignored files only after a failure
-	Includes           []string     // patterns of files to upload although git ignores them
+	Includes           []string     // patterns of files to upload although git ignores them, or they are doubtful
 	IncludeGit         bool
 	PrefersGit         bool // send .git unless the directory is no repository
 	GitScope           gitexport.Scope

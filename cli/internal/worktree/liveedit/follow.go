@@ -1,6 +1,7 @@
 package liveedit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -202,7 +203,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 		hints.retried = f.listRetried()
 		hints.names = append(hints.names, hints.retried...)
 	}
-	hints.needsListing = hints.needsListing || f.hasOutdatedUnlisted(isThorough)
+	hints.needsListing = hints.needsListing || f.hasOutdatedUnlisted(isThorough) || (isThorough && f.view.HasClearedDoubt())
 	if err == nil && (hints.needsListing || len(hints.names) > 0) {
 		err = f.deliverFiles(ctx, hints)
 	}
@@ -286,7 +287,8 @@ func (f *Follower) reportUnlisted() {
 		switch {
 		case f.sent.IsIncluded(name):
 		case f.sent.IsOutdated(name):
-			f.refusals[name] = &refusal{reason: heldReason, kind: toldAtEachLine, isTold: last != nil && last.isTold}
+			reason := cmp.Or(f.view.Doubtful[name], heldReason)
+			f.refusals[name] = &refusal{reason: reason, kind: toldAtEachLine, isTold: last != nil && last.isTold}
 		case upload.IsFileOrLink(f.sent.FindSent(name)) && f.view.wasIgnoredInTree(name):
 			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
 		}

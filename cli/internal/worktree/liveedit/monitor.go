@@ -300,7 +300,8 @@ func listGitDirs(repositories []gitexport.Repository) (dirs []string) {
 // isGitState reports whether a file in one of git's directories may affect the export. Lock files
 // and weir's own files do not.
 func isGitState(base string) bool {
-	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace") && !strings.Contains(base, tree.StillIgnoredFile)
+	isOwn := strings.Contains(base, "weir-workspace") || strings.Contains(base, tree.StillIgnoredFile) || strings.Contains(base, upload.WrittenFile)
+	return !strings.HasSuffix(base, ".lock") && !isOwn
 }
 
 // describeGitDirs returns a digest of the sizes and times of git's files, which changes when git's state does.

@@ -40,6 +40,7 @@ func (s *Session) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 		isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{}, hasJobEnded: map[uint64]bool{}, marks: map[string]func(){},
 	}
 	f.view = &view{View: sent.NewView(), rules: s.rules, parsedRules: map[string]*tree.IgnoreRules{}, unlisted: map[string]bool{}}
+	f.view.IsIncluded = sent.IsIncluded
 	f.monitor = newMonitor(f.view, o)
 	f.noteKept(sent.KeptTimes())
 	for _, skipped := range sent.LeftOut {

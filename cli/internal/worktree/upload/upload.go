@@ -50,7 +50,7 @@ type Options struct {
 	Place string // identifies the store by its cluster, pool and client
 	// AwaitLimits, if set, returns the limits of the pool. A small change is sent without waiting for them.
 	AwaitLimits func() (bundle.Limits, error)
-	Include     []string // patterns of ignored files to send too
+	Include     []string // patterns of ignored and doubtful files to send too
 	// FindChunks, if set, lets a first upload borrow from those of other machines.
 	FindChunks FindChunksFunc
 	// ReplacesDonors repeats an upload with FindChunks, and sends what that has borrowed in ordinary layers.
@@ -63,6 +63,8 @@ type Options struct {
 	MayLackRepository bool
 	// SecretFiles are the paths of local files that the job should not get; see Result.SecretsInGit.
 	SecretFiles []string
+	// IsInCI makes every untracked file doubtful, unless it is in WrittenFile.
+	IsInCI bool
 	// WithReport adds a layers.Report for the workspace to the .git that is sent.
 	WithReport bool
 	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
@@ -173,7 +175,14 @@ func (r *Result) selectFiles(ctx context.Context) (*bundle.Selection, error) {
 	}
 	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
 	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
-	if err == nil && o.Selected != nil {
+	if err != nil {
+		return nil, err
+	}
+	r.Doubtful = o.findDoubtful(selection.Untracked, selection.Repositories)
+	if len(r.Doubtful) > 0 && !o.IsDryRun {
+		return nil, &DoubtfulError{r.Doubtful}
+	}
+	if o.Selected != nil {
 		err = o.Selected(selection)
 	}
 	if err == nil && (o.AsCommitted || o.WithGit) {

@@ -24,6 +24,9 @@ type View struct {
 	Repositories []gitexport.Repository
 	Files        []tree.File // a regular file has no digest if it was never needed
 	SeenAt       time.Time   // the time just before the last scan of the whole tree
+	// IsIncluded, if set, reports whether another command's --include may have sent a name.
+	IsIncluded func(name string) bool
+	Doubtful   map[string]string // the files that the last ListAll has skipped as doubtful, with the reasons
 
 	rootTime int64
 }
@@ -83,6 +86,9 @@ func (v *View) ListNames(ctx context.Context, names []string, listWhole func(con
 	if slices.ContainsFunc(v.Repositories, func(r gitexport.Repository) bool { return r.ConvertsLineEnds || r.IgnoresModes }) {
 		return listWhole(ctx)
 	}
+	if len(v.findNewDoubtful(names, listPrefixes(v.Repositories))) > 0 { // only git knows whether it tracks them
+		return listWhole(ctx)
+	}
 	entries := map[string]bundle.Entry{}
 	for _, name := range names {
 		info, err := v.Options.StatName(name)
@@ -138,7 +144,7 @@ func (v *View) hasPlaceForFile(name string) bool {
 	return bundle.IsSafeName(name) && hasParent
 }
 
-// ListAll lists the whole working tree, and selects the same files as an upload.
+// ListAll lists the whole working tree, and selects the same files as an upload. It skips new doubtful files.
 func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 	o := v.Options
 	info, err := v.Options.StatName(".")
@@ -153,6 +159,7 @@ func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
+	v.skipNewDoubtful(selection)
 	if err := o.checkLimits(selection.Files(), selection.Bytes); err != nil {
 		return nil, err
 	}

@@ -100,6 +100,10 @@ func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) erro
 		w.touchFiles(list.Touched)
 	}
 	slices.SortFunc(w.Deleted, tree.CompareNames)
+	if w.Options.IsInCI {
+		// Without the record, the next upload is refused, and names the files.
+		_ = upload.RecordWritten(context.WithoutCancel(ctx), w.Dir, slices.Concat(w.Made, w.Changed))
+	}
 	return cmp.Or(err, upload.FindWorkspace(w.Dir).RememberModes(ctx, w.isExecutable))
 }
 

@@ -1,0 +1,57 @@
+//go:build linux && !quick
+
+package streamtest
+
+import "testing"
+
+func TestDoubtfulFiles(t *testing.T) {
+	t.Parallel()
+	const private, inCI = "(only its owner may read it)", "(in CI, an earlier step may have left it)"
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"stop an upload until the user decides": func(w *world) {
+			w = w.inNewTree("echo hush >key; chmod 600 key")
+			w.expect(`umask 022; weir run -- true`, result{Code: 2, Err: "key " + private})
+			w.expect(`umask 022; weir submit --upload . -- true`, result{Code: 2, Err: "key " + private})
+			w.expect(`umask 022; weir run --dry-run 2>/dev/null | grep owner`, result{Out: "  key " + private + "\n"})
+			w.expect(`umask 022; weir exec --include key -- cat key`, result{Out: "hush\n"})
+			w.expect(`umask 077; weir exec -- cat key`, result{Out: "hush\n"})
+			w.expect(`umask 022; git add -N key; weir exec -- cat key`, result{Out: "hush\n"})
+		},
+		"include capabilities and the files of secrets": func(w *world) {
+			w = w.inNewTree("echo hush >token")
+			w.expect(`weir run --secret t:token -- true`, result{Code: 2, Err: "token (it is the file of a secret)"})
+			w.expect(`cat $WEIR_CAPABILITY >notes; weir exec -- true`, result{Code: 255, Err: "notes (it is a weir capability)"})
+		},
+		"leave no stale copy in the workspace": func(w *world) {
+			w = w.inNewTree("touch a")
+			w.expect(`weir exec -- sh -c 'echo 1 >made; chmod 600 made' 2>/dev/null`, result{})
+			w.expect(`umask 022; echo 2 >made; weir exec -- cat made`, result{Code: 255, Err: "made " + private})
+			w.expect(`rm made; weir exec -- ls`, result{Out: "a\n"})
+		},
+		"are all in CI, except those that weir has written": func(w *world) {
+			w = w.inNewTree("mkdir sub; touch sub/a" + commitAll)
+			const step = "export CI=true; cd sub; "
+			w.expect(step+`weir run --artifact out -- sh -c 'echo 1 >out' >/dev/null`, result{Err: "downloaded 1 file"})
+			w.expect(step+`weir exec -- sh -c 'echo 2 >made; cat out' 2>/dev/null`, result{Out: "1\n"})
+			w.expect(step+`job=$(weir run --detach --artifact b -- sh -c 'echo 3 >b'); weir job wait $job >&2; weir job download $job more >&2`,
+				result{Err: "downloaded 1 file"})
+			w.expect(step+`weir exec -- cat out made more/b`, result{Out: "1\n2\n3\n"})
+			w.expect(step+`echo hush >>out; weir exec -- true`, result{Code: 255, Err: "sub/out " + inCI})
+			w.expect(step+`weir run -- true`, result{Code: 2, Err: "sub/out " + inCI})
+			w.expect(step+`weir submit --upload . -- true >/dev/null`, result{Err: "job"})
+		},
+		"reach no running shell": func(w *world) {
+			w = w.inNewTree("touch a" + commitAll)
+			s := w.startPipedShell("shell")
+			w.editTree("touch later; (umask 077; echo hush >key)")
+			s.expectLine("ls", "a\nlater\n")
+			w.editTree("cat $WEIR_CAPABILITY >later")
+			s.expectLine("cat later", "")
+			w.expect(`weir exec --include key --include later -- cat key 2>/dev/null`, result{Out: "hush\n"})
+			s.expectLine("ls key 2>/dev/null", "")
+			w.editTree("chmod 644 key")
+			s.expectLine("cat key", "hush\n")
+			s.expectEndWith("only its owner may read it", "it is a weir capability")
+		},
+	})
+}

@@ -1,0 +1,49 @@
+package treesync
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// doubtfulAdvice has no flag that is ready to paste: one for a directory would also send what is put there later.
+const doubtfulAdvice = "Make git ignore what the job does not need, with .gitignore or .git/info/exclude.\n" +
+	"Name what it needs with --include, or let git track it.\n" +
+	"Move the file of a secret or of a capability out of the uploaded directory."
+
+// explainDoubtful lists the files for which an upload was refused, and says what to do.
+func (o *FileOptions) explainDoubtful(refusal *upload.DoubtfulError) error {
+	lines := describeDoubtful(planDoubtful(refusal.Files))
+	if more := len(lines) - maxPlanLines; more > 0 {
+		lines = append(lines[:maxPlanLines], fmt.Sprintf("and %d more", more))
+		if o.Tree != nil {
+			lines[maxPlanLines] += "; weir run --dry-run -o json=v2 lists all"
+		}
+	}
+	return cmdenv.UsageError("nothing was sent, because %s has untracked files that may hold secrets:\n  %s\n%s",
+		ui.DisplayName(o.Upload), strings.Join(lines, "\n  "), doubtfulAdvice)
+}
+
+// planDoubtful puts the most specific reasons first, so that a long list does not hide a key.
+func planDoubtful(files []bundle.Skipped) (planned []*pb.DoubtfulFile) {
+	for _, f := range files {
+		planned = append(planned, &pb.DoubtfulFile{Name: ui.DisplayName(f.Name), Reason: f.Reason})
+	}
+	slices.SortStableFunc(planned, func(a, b *pb.DoubtfulFile) int {
+		return slices.Index(upload.Doubts, a.Reason) - slices.Index(upload.Doubts, b.Reason)
+	})
+	return planned
+}
+
+func describeDoubtful(files []*pb.DoubtfulFile) (lines []string) {
+	for _, f := range files {
+		lines = append(lines, fmt.Sprintf("%s (%s)", f.Name, f.Reason))
+	}
+	return lines
+}
