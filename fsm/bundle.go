@@ -179,6 +179,9 @@ func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
 		CreatedMs: s.now, UsedMs: s.now,
 	}
 	m.Manifest.SecretInReports = m.Kind == artifactsKind && s.level >= SecretReportLevel && asked.GetManifest().GetSecretInReports()
+	if m.Kind == artifactsKind && s.level >= LeftOutLevel {
+		m.Manifest.LeftOutFiles = asked.GetManifest().GetLeftOutFiles()
+	}
 	if m.Kind == sourceKind {
 		if _, ok := s.Client(asked.GetClient()); !ok {
 			return nil, noClient(asked.GetClient())
@@ -365,7 +368,7 @@ func validateManifest(m *pb.Manifest) error {
 	switch {
 	case len(pieces) == 0 || len(pieces) > MaxPieces:
 		return fmt.Errorf("the bundle has %d pieces, want 1 to %d", len(pieces), MaxPieces)
-	case int(m.GetIndexPieces()) > len(pieces), m.GetFiles() < 0, m.GetBytes() < 0:
+	case int(m.GetIndexPieces()) > len(pieces), m.GetFiles() < 0, m.GetBytes() < 0, m.GetLeftOutFiles() < 0:
 		return errors.New("a number in the bundle's manifest is out of range")
 	}
 	for i, p := range pieces {

@@ -128,6 +128,34 @@ func TestArtifactsKeepTheMarkOfASecretFromItsLevel(t *testing.T) {
 	}
 }
 
+func TestUnevictableStorageLeavesOutSavedCaches(t *testing.T) {
+	s := newBundleState(t, nil)
+	for i, client := range []string{"ci", "pr", "ci"} {
+		s.mustApply(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, s.startJob(client).Lease, "a", []int64{30, 50, 40}[i]))
+	}
+	cache := s.beginCommand(pb.BundleKind_BUNDLE_CACHE, s.startJob("pr").Lease, "c", 500)
+	cache.GetBeginBundle().Bundle.CacheName = "build"
+	s.mustApply(fsmtest.CommitBundle(s.mustApply(cache).ID, s.holder))
+	if got, want := s.UnevictableStorage(), (fsm.UnevictableUse{Bytes: 120, TopClient: "ci", TopClientBytes: 70}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// Older nodes drop the count, so no worker may leave files out until the cluster has its level.
+func TestArtifactsCountLeftOutFilesFromTheirLevel(t *testing.T) {
+	s := newBundleState(t, nil)
+	for _, level := range []uint32{fsm.LeftOutLevel - 1, fsm.LeftOutLevel} {
+		s.mustApply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+		begin := s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, s.startJob("ci").Lease, "a", 10)
+		begin.GetBeginBundle().Bundle.Manifest.LeftOutFiles = 1
+		b, _ := s.Bundle(s.mustApply(begin).ID)
+		job, _ := s.Job(fsm.JobID(b.Job))
+		if want := level == fsm.LeftOutLevel; (b.Manifest.LeftOutFiles == 1) != want || s.GrantFiles(job).CountsLeftOut != want {
+			t.Errorf("at level %d, the manifest is %v, and the grant has %v", level, b.Manifest, s.GrantFiles(job))
+		}
+	}
+}
+
 func TestArtifactsOfAFencedAttemptAreRefused(t *testing.T) {
 	s := newBundleState(t, nil)
 	job := s.startJob("ci")

@@ -161,13 +161,45 @@ func (s *State) orderEvictions(evictable []*Bundle, isCounted func(*Bundle) bool
 	return append(first, later...)
 }
 
+// isEvictable reports whether a bundle can be made again, and no job needs it now or is about to.
+func (s *State) isEvictable(b *Bundle) bool {
+	isPinned := b.expires == 0
+	isSavedCache := b.Kind == cacheKind && b.Committed
+	isIdle := b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace
+	return !isPinned && (isSavedCache || b.Submitted || isIdle)
+}
+
+// UnevictableUse is the part of the nodes' budget in which no eviction can make room.
+type UnevictableUse struct {
+	Bytes          int64
+	TopClient      string // the client that has most of it, in all pools together
+	TopClientBytes int64
+}
+
+// UnevictableStorage adds up the bundles on the nodes that cannot be evicted. It reads all bundles.
+func (s *State) UnevictableStorage() (use UnevictableUse) {
+	byClient := newDict[string, int64]()
+	for b := range s.Bundles("") {
+		if b.InBucket || s.isEvictable(b) {
+			continue
+		}
+		use.Bytes += b.Stored
+		own, _ := byClient.get(b.Client)
+		own += b.Stored
+		byClient.set(b.Client, own)
+		if own > use.TopClientBytes {
+			use.TopClient = b.Client
+			use.TopClientBytes = own
+		}
+	}
+	return use
+}
+
 // evictableBundles returns the bundles that can be recreated: replaced caches
 // first, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
 	for b := range s.bundles.byExpiry.all() {
-		isSavedCache := b.Kind == cacheKind && b.Committed
-		isIdle := b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace
-		if isSavedCache || b.Submitted || isIdle {
+		if s.isEvictable(b) {
 			evictable = append(evictable, b)
 		}
 	}

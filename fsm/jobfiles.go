@@ -92,6 +92,10 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 		if r != nil {
 			return nil, refusal(r.Kind, "--input %d: %s", id, r.Message)
 		}
+		if b.Manifest.LeftOutFiles > 0 {
+			return nil, refusal(Refused, "--input %d: that job has left out artifacts that its user had already; "+
+				"run its command again, and pass --artifact on the command line, which stores all", id)
+		}
 		files.Inputs = append(files.Inputs, b.Id)
 	}
 	return files, nil
@@ -219,7 +223,8 @@ func (s *State) settleArtifacts(j *Job, a *Attempt) {
 		return
 	}
 	next := cloneJob(j)
-	next.Files = &JobFiles{Artifacts: &pb.Artifacts{Bundle: b.Id, Files: b.Manifest.Files, Bytes: b.Manifest.Bytes}}
+	m := b.Manifest
+	next.Files = &JobFiles{Artifacts: &pb.Artifacts{Bundle: b.Id, Files: m.Files, Bytes: m.Bytes, LeftOutFiles: m.LeftOutFiles}}
 	s.storeJob(j, next)
 	s.renewBundle(b)
 }
@@ -239,6 +244,7 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	}
 	limits := p.Limits()
 	m := &pb.GrantFiles{MaxUploadBytes: limits.MaxUploadBytes, MaxUploadFiles: limits.MaxUploadFiles, ShareCaches: limits.ShareCaches}
+	m.CountsLeftOut = s.level >= LeftOutLevel
 	if j.Files != nil {
 		m.Source = j.Files.Source
 		m.UploadDetails = j.Files.Details

@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot store files on its disk"
           action: "run 'weir status': it says whether the disk is full, broken or silent"
+      - alert: WeirFilesBudgetLow
+        expr: max(weir_files_unevictable_bytes / (weir_files_cluster_budget_bytes > 0)) > 0.8
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "files that cannot be evicted take {{ $value | humanizePercentage }} of the nodes' budget: builds fail once their artifacts do not fit"
+          action: "run 'weir status': it names the client that stores most; raise files-budget, or lower the pool's --keep-files-for"
       - alert: WeirFilesMissing
         expr: weir_files_missing > 0
         for: 15m

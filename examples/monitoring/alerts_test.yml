@@ -198,6 +198,22 @@ tests:
             exp_annotations:
               summary: "n2 cannot store files on its disk"
               action: "run 'weir status': it says whether the disk is full, broken or silent"
+  - name: artifacts fill the budget, and one node does not know the budget yet
+    interval: 1m
+    input_series:
+      - {series: 'weir_files_unevictable_bytes{instance="n1"}', values: '70x9 90x20'}
+      - {series: 'weir_files_cluster_budget_bytes{instance="n1"}', values: '100x30'}
+      - {series: 'weir_files_unevictable_bytes{instance="n2"}', values: '70x30'}
+      - {series: 'weir_files_cluster_budget_bytes{instance="n2"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: WeirFilesBudgetLow, exp_alerts: []}
+      - eval_time: 17m
+        alertname: WeirFilesBudgetLow
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "files that cannot be evicted take 90% of the nodes' budget: builds fail once their artifacts do not fit"
+              action: "run 'weir status': it names the client that stores most; raise files-budget, or lower the pool's --keep-files-for"
   - name: a node copies its stored files, and one cannot
     interval: 1m
     input_series:

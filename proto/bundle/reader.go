@@ -54,6 +54,9 @@ func (r *Reader) WrapFetch(wrap func(FetchFunc) FetchFunc) { r.fetch = wrap(r.fe
 // HasSecretInReports reports whether the bundle's worker has found a secret in the summary of its test reports.
 func (r *Reader) HasSecretInReports() bool { return r.manifest.SecretInReports }
 
+// LeftOutFiles returns how many of a job's artifacts the bundle lacks, because the job's client had them already.
+func (r *Reader) LeftOutFiles() int64 { return r.manifest.LeftOutFiles }
+
 // streamBytes returns the uncompressed size of the tar stream, which is also the offset of the index.
 func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
 

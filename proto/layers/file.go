@@ -46,6 +46,9 @@ const (
 	// EarlierList names the artifacts that the job has found in its workspace, and has not written.
 	// A zero byte ends each name. The file is missing if there are none.
 	EarlierList = ChangesDir + "/earlier"
+	// LeftOutList is a text file for the user, with a line for each artifact that is missing because of
+	// Report.Artifacts. The line names the job that has stored it.
+	LeftOutList = ChangesDir + "/left-out"
 )
 
 // FileOf converts a bundle entry to a tree.File. Digest is set only for a symbolic link.

@@ -2,10 +2,12 @@ package layers
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
 )
 
 // ReportName is the file in an upload that contains its Report, as JSON.
@@ -26,6 +28,15 @@ type Report struct {
 	// Kept has the sources that git has begun to ignore while a command followed edits, if they are still on the user's
 	// disk as they were sent, but not in the upload.
 	Kept []KeptFile `json:"kept,omitempty"`
+	// Artifacts has the versions of artifacts that are on the user's disk, by the job that has stored them. The job
+	// need not store them again. See IdentifyArtifact.
+	Artifacts map[uint64][]string `json:"artifacts,omitempty"`
+}
+
+// IdentifyArtifact returns a short text that stands for an artifact's name, mode and content.
+func IdentifyArtifact(e *bundle.Entry, content tree.Digest) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %o %x", e.Name, uint32(e.Mode), content[:]))
+	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
 // KeptFile names one version of a source. Another workspace of the same tree may have an older version.

@@ -139,8 +139,10 @@ type Manifest struct {
 	Bytes       int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // total size of the files, unpacked
 	// for artifacts: the summary of their test reports has a secret of the job or of its inputs, so show only its counts; from level 20
 	SecretInReports bool `protobuf:"varint,5,opt,name=secret_in_reports,json=secretInReports,proto3" json:"secret_in_reports,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// for artifacts: how many matching files are missing, because the client had them already; from level 22
+	LeftOutFiles  int64 `protobuf:"varint,6,opt,name=left_out_files,json=leftOutFiles,proto3" json:"left_out_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
@@ -206,6 +208,13 @@ func (x *Manifest) GetSecretInReports() bool {
 		return x.SecretInReports
 	}
 	return false
+}
+
+func (x *Manifest) GetLeftOutFiles() int64 {
+	if x != nil {
+		return x.LeftOutFiles
+	}
+	return 0
 }
 
 // Piece is at most 16 MiB of a bundle, compressed on its own with zstd.
@@ -1313,7 +1322,8 @@ type Artifacts struct {
 	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"` // the bundle's id; empty once the files have expired
 	Files         int64                  `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"` // the files were deleted on request, and did not expire; from level 13
+	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`                                 // the files were deleted on request, and did not expire; from level 13
+	LeftOutFiles  int64                  `protobuf:"varint,5,opt,name=left_out_files,json=leftOutFiles,proto3" json:"left_out_files,omitempty"` // as in Manifest; from level 22
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1374,6 +1384,13 @@ func (x *Artifacts) GetDeleted() bool {
 		return x.Deleted
 	}
 	return false
+}
+
+func (x *Artifacts) GetLeftOutFiles() int64 {
+	if x != nil {
+		return x.LeftOutFiles
+	}
+	return 0
 }
 
 // FilesBudget is the cluster's limit on the bundles that each node stores. From level 16.
@@ -1494,13 +1511,14 @@ var File_weir_v1_bundle_proto protoreflect.FileDescriptor
 
 const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\xad\x01\n" +
+	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\xd3\x01\n" +
 	"\bManifest\x12&\n" +
 	"\x06pieces\x18\x01 \x03(\v2\x0e.weir.v1.PieceR\x06pieces\x12!\n" +
 	"\findex_pieces\x18\x02 \x01(\rR\vindexPieces\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x03R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12*\n" +
-	"\x11secret_in_reports\x18\x05 \x01(\bR\x0fsecretInReports\"c\n" +
+	"\x11secret_in_reports\x18\x05 \x01(\bR\x0fsecretInReports\x12$\n" +
+	"\x0eleft_out_files\x18\x06 \x01(\x03R\fleftOutFiles\"c\n" +
 	"\x05Piece\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x1f\n" +
@@ -1589,12 +1607,13 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\atime_ns\x18\x02 \x01(\x12R\x06timeNs\"C\n" +
 	"\vIgnoredMove\x12\x19\n" +
 	"\bold_name\x18\x01 \x01(\fR\aoldName\x12\x19\n" +
-	"\bnew_name\x18\x02 \x01(\fR\anewName\"i\n" +
+	"\bnew_name\x18\x02 \x01(\fR\anewName\"\x8f\x01\n" +
 	"\tArtifacts\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x18\n" +
-	"\adeleted\x18\x04 \x01(\bR\adeleted\"N\n" +
+	"\adeleted\x18\x04 \x01(\bR\adeleted\x12$\n" +
+	"\x0eleft_out_files\x18\x05 \x01(\x03R\fleftOutFiles\"N\n" +
 	"\vFilesBudget\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12)\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x13.weir.v1.NodeBudgetR\x05nodes\"W\n" +

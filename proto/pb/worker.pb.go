@@ -1540,7 +1540,8 @@ type GrantFiles struct {
 	MoreLayers []string        `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"` // ids of the bundles of JobSpec.layers after the first, which is source
 	// if present, the job gets a copy of a directory that was kept by a job of this other client
 	KeptOwner     *KeptOwner `protobuf:"bytes,12,opt,name=kept_owner,json=keptOwner,proto3" json:"kept_owner,omitempty"`
-	CacheBranch   string     `protobuf:"bytes,13,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"` // identifies JobAbout.cache_branch and its repository
+	CacheBranch   string     `protobuf:"bytes,13,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`          // identifies JobAbout.cache_branch and its repository
+	CountsLeftOut bool       `protobuf:"varint,14,opt,name=counts_left_out,json=countsLeftOut,proto3" json:"counts_left_out,omitempty"` // the cluster keeps Manifest.left_out_files, so the worker may leave files out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1664,6 +1665,13 @@ func (x *GrantFiles) GetCacheBranch() string {
 		return x.CacheBranch
 	}
 	return ""
+}
+
+func (x *GrantFiles) GetCountsLeftOut() bool {
+	if x != nil {
+		return x.CountsLeftOut
+	}
+	return false
 }
 
 // KeptOwner says how to find the kept directory of another client's job. Its fields mean the same
@@ -2673,7 +2681,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\rmarks_reports\x18\x16 \x01(\bR\fmarksReports\x120\n" +
 	"\x14takes_late_artifacts\x18\x17 \x01(\bR\x12takesLateArtifacts\x12&\n" +
 	"\ffrom_gateway\x18\x18 \x01(\bH\x00R\vfromGateway\x88\x01\x01B\x0f\n" +
-	"\r_from_gateway\"\x95\x04\n" +
+	"\r_from_gateway\"\xbd\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2692,7 +2700,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"moreLayers\x121\n" +
 	"\n" +
 	"kept_owner\x18\f \x01(\v2\x12.weir.v1.KeptOwnerR\tkeptOwner\x12!\n" +
-	"\fcache_branch\x18\r \x01(\tR\vcacheBranch\"\x9f\x01\n" +
+	"\fcache_branch\x18\r \x01(\tR\vcacheBranch\x12&\n" +
+	"\x0fcounts_left_out\x18\x0e \x01(\bR\rcountsLeftOut\"\x9f\x01\n" +
 	"\tKeptOwner\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x1f\n" +
 	"\vcache_scope\x18\x02 \x01(\tR\n" +

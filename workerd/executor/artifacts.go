@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -164,7 +165,7 @@ func (c *collection) Write(line []byte) (int, error) {
 func (c *collection) storeArtifacts() {
 	switch {
 	case c.artifacts != nil:
-		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
+		for _, note := range shortenNotes(slices.Concat(c.artifacts.Notes, c.artifacts.LeftOutNotes), maxLoggedNotes) {
 			c.writeLine(logtext.Artifacts + note)
 		}
 		if c.artifacts.SecretNote != "" {

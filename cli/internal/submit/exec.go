@@ -80,6 +80,7 @@ func Shell(c *cobra.Command, e *cmdenv.Env, o *ExecOptions, args []string) error
 // describeJob builds a job from the command line. The job's source is added later.
 func (o *ExecOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*attach.Job, error) {
 	o.files.ReportsNoArtifacts = c.Flags().Changed("artifact")
+	o.files.SkipsUnchanged = !c.Flags().Changed("artifact") // the patterns will come from the project file
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}

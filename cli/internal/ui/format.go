@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -135,4 +136,10 @@ func DisplayName(name string) string {
 // DescribeBackups tells the user where their own versions of overwritten files are kept.
 func DescribeBackups(dir string) string {
 	return "your versions stay for a day in " + CommandLine([]string{dir})
+}
+
+// DescribeLeftOut says that a job's artifacts lack some files; see pb.Artifacts.LeftOutFiles.
+func DescribeLeftOut(files int64) string {
+	return fmt.Sprintf("%s missing: the command left out what its user had already. %s names the jobs that stored those files",
+		Count(int(files), "file is", "files are"), layers.LeftOutList)
 }

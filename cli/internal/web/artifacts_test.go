@@ -134,6 +134,7 @@ func (s *artifactSite) storeArtifacts() {
 	packed, err := bundle.Pack(s.Context(), root, selection, scratch, bundle.PackOptions{})
 	s.must(err)
 	packed.Manifest.SecretInReports = s.hasSecret
+	packed.Manifest.LeftOutFiles = 2
 	_, err = s.Client(worker).UploadBundle(s.Context(), &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS, Proof: proof}, packed, nil)
 	s.must(err)
 	s.builds.Release("files")
@@ -178,6 +179,7 @@ func (s *artifactSite) testList() {
 	s.Wait("the job's page to list artifacts", func() bool { // the page leaves out artifacts whose index loads slowly
 		return strings.Contains(s.checkPage("", http.StatusOK), "List all 305")
 	})
+	s.checkPage("", http.StatusOK, "2 files are missing")
 	text := s.checkPage("/artifacts", http.StatusOK, "&lt;b&gt;", "link to /etc/passwd", "empty directory", "1 to 200 of 305", "page=2")
 	s.checkPage("/artifacts?page=2", http.StatusOK, "201 to 305 of 305", ">many/399<")
 	s.checkPage("/artifacts?page=3", http.StatusNotFound)

@@ -61,6 +61,14 @@ func (d *jobData) LinkHost() string {
 // Project returns the name of the project that the job has uploaded, or "".
 func (d *jobData) Project() string { return ui.JobProject(d.Job) }
 
+// LeftOut says which of the job's artifacts are missing, or is empty.
+func (d *jobData) LeftOut() string {
+	if missing := d.Artifacts.GetLeftOutFiles(); missing > 0 {
+		return ui.DescribeLeftOut(missing)
+	}
+	return ""
+}
+
 // ShownHint returns the job's cache hint, unless it stands for a workspace.
 func (d *jobData) ShownHint() string { return ui.ShownHint(d.CacheHint) }
 

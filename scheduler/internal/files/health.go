@@ -32,7 +32,7 @@ type shortfall struct {
 	lostCaches  map[string]bool
 	inBucket    int   // bundles that are in a bucket, if this node has no bucket configured
 	behindBytes int64 // size of the missing pieces that other nodes have had for some seconds
-	neededBytes int64 // size of all artifacts and sources that nodes must store
+	unevictable fsm.UnevictableUse
 	// isSettled means that the node may become ready: every bundle that it lacks is safe on enough
 	// other nodes, or waiting longer would not help.
 	isSettled bool
@@ -185,7 +185,7 @@ func (s *Service) Warnings() (all []string) {
 			"name the bucket again, or wait until they expire", f.inBucket)
 	}
 	all = append(all, s.bucketWarnings()...)
-	if text := s.budgetWarning(f.neededBytes); text != "" {
+	if text := s.budgetWarning(f.unevictable); text != "" {
 		all = append(all, text)
 	}
 	return all

@@ -26,6 +26,9 @@ func newMetrics(reg prometheus.Registerer, s *Service) *metrics {
 	gauge("stored_bytes", "Bytes of the artifacts, uploaded directories and caches that each node keeps.", func() int64 {
 		return s.nodeStorage().Bytes
 	})
+	gauge("unevictable_bytes", "Bytes of the stored files that cannot be evicted to make room: artifacts, and uploads that jobs need.", func() int64 {
+		return s.health.currentShortfall().unevictable.Bytes
+	})
 	gauge("budget_bytes", "This node's --files-budget.", s.ownBudgetBytes)
 	gauge("cluster_budget_bytes", "The budget that decides which files all nodes keep; 0 while it is unknown.", s.clusterBudgetBytes)
 	gauge("missing", "Artifacts and uploaded directories that this node still has to copy from other nodes.", func() int64 {

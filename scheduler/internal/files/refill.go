@@ -107,11 +107,7 @@ func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfa
 	hasAnswered = true
 	former := s.formerClusters(s.disk.listClusters(ctx))
 	for b := range st.Bundles("") {
-		switch {
-		case b.Kind == cacheKind:
-		case !b.InBucket:
-			found.neededBytes += b.Stored
-		case b.Committed && s.bucket == nil:
+		if b.Kind != cacheKind && b.InBucket && b.Committed && s.bucket == nil {
 			found.inBucket++
 			found.awaited[b.Id] = "it is in a bucket, but node " + s.Name + " has no --files-bucket; " + sameBucketAdvice
 		}
@@ -133,6 +129,7 @@ func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 	st := s.Store.Copy(nil)
 	wasLost := s.health.currentShortfall().lost
 	found = shortfall{lost: map[string]bool{}, awaited: map[string]string{}, lostCaches: map[string]bool{}}
+	found.unevictable = st.UnevictableStorage()
 	lacking, hasAnswered := s.findLacking(ctx, st, &found)
 	if len(lacking) == 0 {
 		return nil, found

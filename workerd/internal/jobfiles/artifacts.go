@@ -36,6 +36,7 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from jobtree.Tree, disks *d
 	defer phase.Begin(ctx, phase.Uploading)()
 	request := a.describeArtifacts(from)
 	request.Secrets = secrets
+	request.AtClient = a.workspace.ListArtifactsAtClient(ctx)
 	request.MarkedInputs = a.transfers.MarkedInputs()
 	packed, err := artifacts.Pack(ctx, request)
 	if syserr.IsDiskFull(err) && disks.MakeRoom(ctx, a.manager.store.Dir()) {

@@ -83,7 +83,11 @@ func DescribeArtifacts(j *pb.Job) string {
 	if j.Artifacts.Bundle == "" {
 		return "expired (they were " + ui.Size(j.Artifacts.Bytes) + ")"
 	}
-	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
+	text := fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
+	if missing := j.Artifacts.LeftOutFiles; missing > 0 {
+		text += "; " + ui.DescribeLeftOut(missing)
+	}
+	return text
 }
 
 // lostArtifactsTimeout is how long a command waits to learn whether artifacts are lost.

@@ -34,6 +34,9 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 		if err != nil {
 			return err
 		}
+		if missing := reader.LeftOutFiles(); missing > 0 && to.workspace == "" {
+			e.PrintStatus("warning: %s", ui.DescribeLeftOut(missing))
+		}
 		defer e.EndProgress()
 		root, err := to.open()
 		if err == nil {
@@ -137,7 +140,7 @@ func (to Destination) unpackProtectingTree(
 			got, err = reader.Unpack(ctx, root, o)
 			return err
 		}
-		earlier, err := to.sent.FindEarlierArtifacts(ctx, reader, to.String(), to.workspace)
+		earlier, err := to.sent.FindEarlierArtifacts(ctx, to.job, reader, to.String(), to.workspace)
 		if err == nil {
 			got, err = earlier.Unpack(ctx, reader, root, o)
 			kept = earlier.Kept
@@ -193,6 +196,7 @@ type Destination struct {
 	uploaded  string               // the uploaded directory, in which no backups may be put; may be empty
 	sent      *writeback.Baseline  // the upload that the job ran on; may be nil
 	workspace string               // identifies the workspace that the job ran in; may be empty
+	job       uint64               // the job that ran in that workspace
 }
 
 func (d Destination) String() string { return filepath.Join(d.Within, d.Dir) }

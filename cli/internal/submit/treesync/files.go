@@ -31,6 +31,7 @@ type FileOptions struct {
 	Artifacts          []string
 	RequireArtifacts   bool
 	ReportsNoArtifacts bool // the user has asked for artifacts, and does not see the log, which says why there are none
+	SkipsUnchanged     bool // the job need not store the artifacts that the user has; only with ForWorkspace
 	Caches             []string
 	CacheKey           string
 	Download           Destination

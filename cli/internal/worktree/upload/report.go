@@ -99,7 +99,7 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	if text, err := os.ReadFile(FindWorkspace(r.Dir).file); err == nil && json.Unmarshal(text, &s) != nil {
 		s = workspaceState{} // the tree then gets a new workspace
 	}
-	report := layers.Report{DirName: []byte(filepath.Base(r.Dir))}
+	report := layers.Report{DirName: []byte(filepath.Base(r.Dir)), Artifacts: r.Options.Artifacts}
 	for _, place := range slices.Sorted(maps.Keys(s.Places)) {
 		if p := s.Places[place]; p != nil && p.Receipt != nil {
 			report.Receipts = append(report.Receipts, *p.Receipt)

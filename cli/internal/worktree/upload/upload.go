@@ -67,6 +67,8 @@ type Options struct {
 	IsInCI bool
 	// WithReport adds a layers.Report for the workspace to the .git that is sent.
 	WithReport bool
+	// Artifacts goes into that report; see layers.Report.Artifacts.
+	Artifacts map[uint64][]string
 	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
 	// core.fileMode.
 	AsCommitted bool

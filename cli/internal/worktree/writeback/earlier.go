@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
@@ -25,6 +26,7 @@ type EarlierArtifacts struct {
 	Kept []string
 
 	baseline    *Baseline
+	job         uint64
 	workspace   string
 	destination string
 	entries     []bundle.Entry
@@ -36,6 +38,11 @@ type EarlierArtifacts struct {
 type download struct {
 	Workspace string `json:"workspace"`
 	Local     uint64 `json:"local"` // see stampLocal; 0: the local file was not replaced
+	// Version is the result of layers.IdentifyArtifact for Name and the local file, and Job has stored that. They are
+	// empty unless the file was downloaded, or was found to be the same.
+	Version string `json:"version,omitempty"`
+	Name    string `json:"name,omitempty"`
+	Job     uint64 `json:"job,omitempty"`
 }
 
 // downloadsFile is the file in a tree's state directory that has the downloads. If it is lost, all
@@ -53,19 +60,22 @@ func stampLocal(file string) uint64 {
 
 // FindEarlierArtifacts finds the artifacts that a command has not written, for a download into dir.
 // workspace identifies the command's workspace.
-func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.Reader, dir, workspace string) (*EarlierArtifacts, error) {
+func (b *Baseline) FindEarlierArtifacts(
+	ctx context.Context, job uint64, artifacts *bundle.Reader, dir, workspace string,
+) (*EarlierArtifacts, error) {
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	a := &EarlierArtifacts{
 		baseline:    b,
+		job:         job,
 		workspace:   workspace,
 		destination: resolveDestination(dir),
 		entries:     entries,
 		isEarlier:   map[string]bool{},
 	}
-	b.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
+	withDownloads(ctx, b.Dir, b.Options.Place, func(_ string, downloads map[string]download) { a.downloads = downloads })
 	if !upload.HasEntry(entries, layers.EarlierList) {
 		return a, nil
 	}
@@ -122,7 +132,7 @@ func (a *EarlierArtifacts) Unpack(
 			got.Skipped = append(got.Skipped, s)
 		}
 	}
-	a.rememberDownloads(ctx, isSkipped)
+	a.rememberDownloads(ctx, a.describeDownloads(root, isSkipped, options.Only))
 	return got, nil
 }
 
@@ -162,30 +172,67 @@ func (a *EarlierArtifacts) hasOnlyEarlier(dir string, following []bundle.Entry) 
 	return true
 }
 
-func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[string]bool) {
-	a.baseline.withDownloads(ctx, func(stateFile string, downloads map[string]download) {
-		maps.DeleteFunc(downloads, func(file string, _ download) bool { return stampLocal(file) == 0 })
-		for i := range a.entries {
-			e := &a.entries[i]
-			if e.Type == bundle.Dir || tree.IsWithin(e.Name, layers.ChangesDir) {
-				continue
-			}
-			file := a.locateFile(e.Name)
-			d := download{Workspace: a.workspace}
-			if !isSkipped[e.Name] {
-				d.Local = stampLocal(file)
-			}
-			downloads[file] = d
+// describeDownloads returns what to remember about each artifact, by its local path. isWanted may be nil.
+func (a *EarlierArtifacts) describeDownloads(root *os.Root, isSkipped map[string]bool, isWanted func(name string) bool) map[string]download {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	downloads := map[string]download{}
+	for i := range a.entries {
+		e := &a.entries[i]
+		if e.Type == bundle.Dir || tree.IsWithin(e.Name, layers.ChangesDir) {
+			continue
 		}
+		file := a.locateFile(e.Name)
+		d := download{Workspace: a.workspace}
+		if !isSkipped[e.Name] {
+			d.Local = stampLocal(file) // before the file is read, so that a change in between shows later
+		}
+		if d.Local != 0 && (isWanted == nil || isWanted(e.Name)) {
+			if local, _, err := disk.Describe(e.Name); err == nil {
+				d.Version = layers.IdentifyArtifact(e, local.Digest)
+				d.Name = e.Name
+				d.Job = a.job
+			}
+		}
+		downloads[file] = d
+	}
+	return downloads
+}
+
+func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, latest map[string]download) {
+	withDownloads(ctx, a.baseline.Dir, a.baseline.Options.Place, func(stateFile string, downloads map[string]download) {
+		maps.DeleteFunc(downloads, func(file string, _ download) bool { return stampLocal(file) == 0 })
+		maps.Copy(downloads, latest)
 		if text, err := json.Marshal(downloads); err == nil {
 			_ = os.WriteFile(stateFile, text, 0o600) // without it, all local files count as the user's own
 		}
 	})
 }
 
+// maxReportedArtifacts keeps the report far below the size that a worker reads. Further artifacts are stored again.
+const maxReportedArtifacts = 100_000
+
+// ListArtifactsOnDisk returns layers.Report.Artifacts for a download into dir: the artifacts that are still as an
+// earlier command has delivered them. treeRoot and place are as in upload.Options.
+func ListArtifactsOnDisk(ctx context.Context, treeRoot, place, dir string) map[uint64][]string {
+	destination := resolveDestination(dir)
+	versions := map[uint64][]string{}
+	withDownloads(ctx, resolveDestination(treeRoot), place, func(_ string, downloads map[string]download) {
+		files := slices.Sorted(maps.Keys(downloads)) // an unchanged report need not be sent again
+		for _, file := range files[:min(len(files), maxReportedArtifacts)] {
+			d := downloads[file]
+			isInPlace := file == filepath.Join(destination, filepath.FromSlash(d.Name))
+			if d.Version != "" && isInPlace && d.Local == stampLocal(file) {
+				versions[d.Job] = append(versions[d.Job], d.Version)
+			}
+		}
+	})
+	return versions
+}
+
 // withDownloads calls use with the remembered downloads and their file, which is locked meanwhile.
-func (b *Baseline) withDownloads(ctx context.Context, use func(stateFile string, downloads map[string]download)) {
-	stateDir, release, err := upload.OpenStateDir(ctx, b.Dir, b.Options.Place)
+func withDownloads(ctx context.Context, treeRoot, place string, use func(stateFile string, downloads map[string]download)) {
+	stateDir, release, err := upload.OpenStateDir(ctx, treeRoot, place)
 	if err != nil {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 )
@@ -36,7 +37,8 @@ func (pk *packer) packWithChanges(ctx context.Context, artifacts selected) error
 	if err := pk.Limits.Check(all.Files(), all.Bytes); err != nil {
 		return err
 	}
-	addEarlierList(all, earlier)
+	addList(all, layers.EarlierList, earlier)
+	addList(all, layers.LeftOutList, pk.listLeftOut())
 	root := cmp.Or(artifacts.root, checkout) // an empty selection has no root
 	return pk.packSelection(ctx, selected{root: root, Selection: all, open: open})
 }

@@ -41,6 +41,9 @@ func (pk *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Sele
 }
 
 func (pk *packer) noteDeadLinks(s *bundle.Selection) {
+	if len(pk.leftOut) > 0 { // the targets may be among those files, and the job that stored them has had its notes
+		return
+	}
 	for _, link := range s.DeadLinks() {
 		pk.addNote("%q is a link to %q, which is not stored: add a pattern for the target, or let the build copy it", link.Name, link.Link)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
@@ -42,6 +43,8 @@ type Request struct {
 	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
 	// Artifacts that were last changed before that time are listed in the bundle as work of earlier jobs.
 	StartInWorkspace int64
+	// AtClient is layers.Report.Artifacts. Those of the files that the job has not written are left out.
+	AtClient map[uint64][]string
 	// RemoveForeign, if set, removes from a selection the files that came unchanged from a cache, a workspace or
 	// an input, and would pass for this job's results. It returns notes about them. lacksRequired says that
 	// a required pattern has no file, so that the job will fail.
@@ -56,6 +59,8 @@ type Packed struct {
 	Files   int64          // number of files, not counting directories
 	// SecretNote says why summaries of the test reports show only numbers, or is empty. It is only for the log.
 	SecretNote string
+	// LeftOutNotes name the files that are left out because of Request.AtClient. They are only for the log.
+	LeftOutNotes []string
 
 	file *os.File // holds Content's data
 }
@@ -69,12 +74,13 @@ func (p *Packed) Close() {
 
 // Pack packs the files that a job's patterns match. All of the job's processes must have ended.
 func Pack(ctx context.Context, r Request) (*Packed, error) {
-	x := &packer{Request: r, Packed: &Packed{}}
+	x := &packer{Request: r, Packed: &Packed{}, leftOut: map[uint64][]string{}}
 	if err := x.selectAndPack(ctx); err != nil {
 		x.Close()
 		return nil, err
 	}
 	x.markSecretReports(ctx)
+	x.markLeftOut()
 	return x.Packed, nil
 }
 
@@ -85,6 +91,7 @@ func Pack(ctx context.Context, r Request) (*Packed, error) {
 type packer struct {
 	Request
 	*Packed
+	leftOut map[uint64][]string // the names that the client has, by the job that has stored them
 }
 
 // selected is a selection of files, together with the directory that contains them.
@@ -98,6 +105,7 @@ type selected struct {
 // and absolute patterns begin in different directories, so they are matched as separate groups.
 func (pk *packer) selectAndPack(ctx context.Context) error {
 	var parts []selected
+	nothing := selected{Selection: &bundle.Selection{}}
 	patterns := pk.Patterns
 	// An exclusion (!PATTERN) that excludes nothing gets a note. All start out as unused. Each group then removes
 	// those that it has used. text is an exclusion as the user wrote it, and pattern is its form in a group.
@@ -125,12 +133,15 @@ func (pk *packer) selectAndPack(ctx context.Context) error {
 		if pk.RemoveForeign != nil {
 			pk.Notes = append(pk.Notes, pk.RemoveForeign(root, selection, len(pk.Missing) > 0)...)
 		}
+		if pk.leaveOutUnchanged(ctx, root, selection) {
+			nothing.root = root // the list of those files is packed in any case
+		}
 		if selection.Files() > 0 {
 			parts = append(parts, selected{root: root, Selection: selection})
 		}
 	}
 	if len(parts) == 0 {
-		return pk.packResult(ctx, selected{Selection: &bundle.Selection{}})
+		return pk.packResult(ctx, nothing)
 	}
 	for _, text := range unusedExclusions {
 		pk.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
@@ -148,11 +159,12 @@ func (pk *packer) packResult(ctx context.Context, s selected) error {
 	switch {
 	case pk.Changes != nil:
 		return pk.packWithChanges(ctx, s)
-	case s.Files() == 0:
+	case s.Files() == 0 && len(pk.leftOut) == 0:
 		return nil
 	}
 	// In a workspace, add a list of the artifacts that earlier jobs have left and this one has not written.
-	addEarlierList(s.Selection, pk.listEarlier(s))
+	addList(s.Selection, layers.EarlierList, pk.listEarlier(s))
+	addList(s.Selection, layers.LeftOutList, pk.listLeftOut())
 	return pk.packSelection(ctx, s)
 }
 

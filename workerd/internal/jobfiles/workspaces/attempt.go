@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
@@ -34,6 +35,7 @@ type Attempt struct {
 	tracker   *dirsync.Tracker // set in a workspace, once FinishSource has succeeded
 	watch     *dirsync.Watch   // set if the client of a CI step wants to know which sources change
 	workspace *openWorkspace
+	report    *layers.Report              // see readReport
 	edits     atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
 
 	gitDirs             []string // see listGitDirs; empty in a workspace

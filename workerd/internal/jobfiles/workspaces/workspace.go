@@ -106,6 +106,9 @@ func (a *Attempt) OpenWorkspace(
 		return a.startEmptyWorkspace(ctx, w, upload)
 	}
 	err := a.transfers.ReadLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (isWhole bool, err error) {
+		if err := a.readReport(ctx, upload); err != nil {
+			return false, err
+		}
 		err = open(ctx, upload)
 		return err == nil && a.update.IsCold(), err
 	})
