@@ -65,8 +65,8 @@ func TestPlatforms(t *testing.T) {
 // The worker's platform is the default, a job's own overrides it, and no cached step of another is used.
 func (p platformPools) checkEveryKind() {
 	spec, dockerfile := filepath.Join(p.tree, "spec"), filepath.Join(p.tree, "Dockerfile")
-	p.Must(os.WriteFile(spec, []byte(`((from both) (shell /bin/sh -c) (run (shell "`+showPlatform+`")))`), 0o600))
-	p.Must(os.WriteFile(dockerfile, []byte(dockerfileWithCache), 0o600))
+	p.Must(os.WriteFile(spec, []byte(`((from both) (shell /bin/sh -c) (run (shell "`+showPlatform+`")))`), 0o644))
+	p.Must(os.WriteFile(dockerfile, []byte(dockerfileWithCache), 0o644))
 	for _, c := range []struct{ pool, flag, want string }{
 		{"wide", "", as64Bit}, {"wide", "linux/386", as32Bit}, {"wide", "linux/amd64", as64Bit},
 		{"narrow", "", as32Bit}, {"narrow", "linux/amd64", as64Bit},
@@ -86,7 +86,7 @@ func (p platformPools) runContainer(pool, image string, flags ...string) answer 
 
 func (p platformPools) checkWorkspacesAreSeparate() {
 	p.Must(exec.Command("git", "init", "--quiet", p.tree).Run())
-	p.Must(os.WriteFile(filepath.Join(p.tree, ".gitignore"), []byte("out\n"), 0o600))
+	p.Must(os.WriteFile(filepath.Join(p.tree, ".gitignore"), []byte("out\n"), 0o644))
 	p.t.Chdir(p.tree)
 	for _, c := range []struct{ flag, want string }{
 		{"", as64Bit}, {"linux/386", as32Bit}, {"", as64Bit + as64Bit}, {"linux/386", as32Bit + as32Bit},

@@ -5,6 +5,8 @@ package streamtest
 import (
 	"fmt"
 	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestUnchangedArtifacts(t *testing.T) {
@@ -49,8 +51,9 @@ func TestUnchangedArtifacts(t *testing.T) {
 			s.expectLine("cat out/note", "1\n")
 			w.expect(`weir exec -- cat out/note 2>/dev/null`, result{Out: "1\n"})
 			expectLeftOut(w, 4)
-			if w.findLastJob().Spec.Workspace.Shares == 0 {
-				w.Error("the command has not joined the shell")
+			job, err := w.AdminClient.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
+			if job.GetSpec().GetWorkspace().GetShares() == 0 {
+				w.Errorf("the command has not joined the shell: %v", err)
 			}
 		},
 	})
