@@ -42,7 +42,7 @@ func TestBuildSeesWhatTheRunnerHas(t *testing.T) {
 func checkJobsOfCommit(r *runner) {
 	short := r.commit[:7]
 	r.checkScript(`git remote set-url origin https://me:token@example.org/team/app
-		weir run --name same -- true; touch new; weir run --name other -- true`, 0)
+		weir run --name same -- true; touch new; git add -N new; weir run --name other -- true`, 0)
 	if list := r.checkScript("weir jobs --commit "+short, 0, "app@"+short+" ", "same"); strings.Contains(list, "other") {
 		r.Errorf("a changed tree counts as its commit:\n%s", list)
 	}

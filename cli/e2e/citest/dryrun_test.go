@@ -173,8 +173,12 @@ func TestDryRun(t *testing.T) {
 	t.Run("warns of secret files, as real runs do", func(t *testing.T) {
 		d := newDesk(t, m, "")
 		d.runScript("cp " + m.Path("ci.cap") + " app; echo hush >app/token; ln -s app/token alias")
+		const flags = " --connect ci.cap --secret a:../alias --secret b:.env"
+		const list = ":\n  token (it is the file of a secret)\n  ci.cap (it is a weir capability)\n"
+		d.expectParts(weirtest.MustRun(t, d.newCommand("run --dry-run"+flags)), list)
+		d.expectParts(weirtest.Run(t, d.newCommand("run"+flags+" -- true")).Err, list)
 		for _, command := range []string{"run --dry-run", "run", "exec", "submit --upload ."} {
-			said := weirtest.Run(t, d.newCommand(command+" --connect ci.cap --secret a:../alias --secret b:.env -- true")).Err
+			said := weirtest.Run(t, d.newCommand(command+flags+" --include token --include ci.cap -- true")).Err
 			d.expectParts(said, "token holds the secret a", "ci.cap holds your capability")
 			if strings.Contains(said, "secret b") {
 				t.Errorf("%s warns of a file that it does not send: %s", command, said)

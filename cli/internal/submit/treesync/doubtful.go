@@ -13,7 +13,7 @@ import (
 )
 
 // doubtfulAdvice has no flag that is ready to paste: one for a directory would also send what is put there later.
-const doubtfulAdvice = "Make git ignore what the job does not need, with .gitignore or .git/info/exclude.\n" +
+const doubtfulAdvice = "Add what the job does not need to .gitignore, or to .git/info/exclude.\n" +
 	"Name what it needs with --include, or let git track it.\n" +
 	"Move the file of a secret or of a capability out of the uploaded directory."
 
