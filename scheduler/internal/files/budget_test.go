@@ -49,3 +49,21 @@ func TestBudgetFallsOnlyForAnOperator(t *testing.T) {
 		}
 	}
 }
+
+func TestBudgetWarningNamesTheClientThatStoresMost(t *testing.T) {
+	n := startNode(t, nil)
+	n.Budget = 1000
+	unevictableBytes := func() int64 {
+		_, found := n.findGaps(t.Context())
+		n.noteShortfall(found)
+		return found.unevictable.Bytes
+	}
+	n.storeSource(strings.Repeat("a", 700)) // its job is yet to be submitted
+	if bytes := unevictableBytes(); bytes != 700 || n.hasWarning("cannot be evicted") {
+		t.Errorf("with %d bytes, the warnings are %q", bytes, n.Warnings())
+	}
+	n.storeSource(strings.Repeat("b", 150))
+	if bytes := unevictableBytes(); bytes != 850 || !n.hasWarning("client ci stores most") {
+		t.Errorf("with %d bytes, the warnings are %q", bytes, n.Warnings())
+	}
+}
