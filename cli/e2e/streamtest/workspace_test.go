@@ -174,7 +174,7 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c 'mkdir -p build/gen; touch build/gen/new' &&
 				weir exec -- sh -c 'rm -r gen; mv build/gen .; mv lib pkg; git init -q pkg; mkdir dist; touch dist/app dist/other; mv key moved; git gc -q 2>&-; true'; stat -c %a moved`,
 				result{Out: "600\n", Err: "made dist/app gen/new moved pkg/a; deleted gen/old key lib/a"})
-			w.expect(`weir exec -- test -d pkg/.git && rm -r pkg && weir exec -- test ! -e pkg`, result{Err: `the ignored files in "pkg"`})
+			w.expect(`git add -N moved; weir exec -- test -d pkg/.git && rm -r pkg && weir exec -- test ! -e pkg`, result{Err: `the ignored files in "pkg"`})
 		},
 		"has the user's empty directories": func(w *world) {
 			w = w.inNewTree("echo skipped >.gitignore && mkdir -p a/b/c a/skipped/d && touch a/f")
