@@ -36,7 +36,7 @@ git add .; git -c user.name=a -c user.email=a@example.org commit -qm first; git 
 
 // toolchains is a script that installs stubs for the examples' compilers and package managers,
 // because the real ones need the internet.
-const toolchains = `for tool in go npm cargo cmake mvn python3; do
+const toolchains = `for tool in go npm pnpm cargo cmake mvn python3; do
 	rm -f /usr/local/bin/$tool; printf '#!/bin/sh\nmkdir -p .venv/bin; ln -sf /bin/true .venv/bin/pip; ln -sf /bin/true .venv/bin/pytest\n' >/usr/local/bin/$tool
 	chmod 755 /usr/local/bin/$tool
 done`

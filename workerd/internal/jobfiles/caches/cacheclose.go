@@ -96,6 +96,11 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		for _, set := range c.listSets() {
 			c.noteSiblings(set)
 		}
+		for _, o := range c.open {
+			if o.copy.Contents.Files == 0 {
+				logline.Write(log, logtext.Cache+"%s: has stayed empty; check that the build writes there", o.text)
+			}
+		}
 	}
 	if a.isOnBranch() {
 		c.keepForBranch(succeeded, log)

@@ -171,6 +171,17 @@ func TestCacheFromAClockThatIsAhead(t *testing.T) {
 	w.Run(f.buildAlike("2 1", `[ -z "$(find . -newermt now)" ]`, "build")).Want(files.Succeeded, "", "moved back", "built [a.src ] into 2 1")
 }
 
+func TestLogNamesACacheThatHasStayedEmpty(t *testing.T) {
+	f, w := newCacheFixture(t)
+	for range 2 {
+		result := w.Run(f.build("1", "", "build", "~/store"))
+		result.Want(files.Succeeded, "", "Cache ~/store: has stayed empty")
+		if strings.Contains(result.Log, "Cache build: has stayed empty") {
+			t.Errorf("a cache with files counts as empty:\n%s", result.Log)
+		}
+	}
+}
+
 func TestEmptyCacheIsOlderThanTheSources(t *testing.T) {
 	f, w := newCacheFixture(t)
 	install := f.build("1", "if [ a.src -nt stamp ]; then echo installing; touch stamp; else echo fresh; fi", "build", "stamp")
