@@ -43,7 +43,7 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 						health.PrintRemarks(t, health.DescribeDeadWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeAwaitedServers(all.Workers), width)
-						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl), width)
+						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl, all.Workers), width)
 						health.PrintRemarks(t, health.DescribeSharedPools(c.Context(), cl, all.Workers), width)
 					}
 					health.PrintVersions(t, all)

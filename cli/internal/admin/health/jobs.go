@@ -15,12 +15,14 @@ import (
 )
 
 // DescribeUnrunnable returns a remark for each pool with jobs that no worker can run, with the reason
-// for the newest one. It returns none if the caller may not list pools.
-func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []string) {
+// for the newest one, and for each pool whose jobs wait because none of its workers is ready. It returns none
+// if the caller may not list pools.
+func DescribeUnrunnable(ctx context.Context, cl *client.Client, workers []*pb.Worker) (remarks []string) {
 	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
 	defer cancel()
 	list, _ := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	for _, p := range list.GetPools() {
+		remarks = append(remarks, describeUnreadyPool(p, workers)...)
 		if p.Unrunnable == 0 {
 			continue
 		}
@@ -40,6 +42,22 @@ func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 		remarks = append(remarks, text+". Add a suitable worker, or cancel what 'weir jobs --state unrunnable' lists.")
 	}
 	return remarks
+}
+
+// describeUnreadyPool returns a remark if jobs wait in a pool that has workers, but none that takes jobs.
+// A worker that a new leader still awaits may be ready.
+func describeUnreadyPool(p *pb.Pool, workers []*pb.Worker) []string {
+	isOfPool := func(w *pb.Worker) bool { return w.Pool == p.Name }
+	takesJobs := func(w *pb.Worker) bool {
+		isImpaired := w.State == statename.WorkerNotReady && w.Impaired
+		return isOfPool(w) && (w.State == statename.WorkerReady || w.State == statename.WorkerAwaited || isImpaired)
+	}
+	waiting := p.Queued - p.Unrunnable
+	if waiting <= 0 || !slices.ContainsFunc(workers, isOfPool) || slices.ContainsFunc(workers, takesJobs) {
+		return nil
+	}
+	return []string{fmt.Sprintf("Problem: pool %s has no ready worker, and %s for one. 'weir worker list %[1]s' shows their states.",
+		p.Name, ui.Count(int(waiting), "job waits", "jobs wait"))}
 }
 
 const maxUnreadyNamed = 5

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -39,6 +40,28 @@ func TestStatusNamesDeadWorkers(t *testing.T) {
 	for _, want := range []string{"worker a1 of pool arm has died", "for 1m30s", "'weir worker forget arm a1'", "2 workers of pool linux", ": w1, w3."} {
 		if len(remarks) != 2 || !strings.Contains(text, want) {
 			t.Errorf("the remarks lack %q:\n%s", want, text)
+		}
+	}
+}
+
+func TestPoolWithoutReadyWorkerIsNamedIfJobsWait(t *testing.T) {
+	for _, c := range []struct {
+		state              string
+		queued, unrunnable int64
+		isNamed            bool
+	}{
+		{statename.WorkerDisconnected, 2, 0, true},
+		{statename.WorkerPaused, 2, 0, true},
+		{statename.WorkerNotReady, 3, 1, true},
+		{statename.WorkerDisconnected, 0, 0, false},
+		{statename.WorkerDisconnected, 2, 2, false}, // those jobs have a remark of their own
+		{statename.WorkerReady, 2, 0, false},
+		{statename.WorkerAwaited, 2, 0, false},
+	} {
+		workers := []*pb.Worker{{Pool: "linux", State: c.state}, {Pool: "other", State: statename.WorkerReady}}
+		got := strings.Join(describeUnreadyPool(&pb.Pool{Name: "linux", Queued: c.queued, Unrunnable: c.unrunnable}, workers), "")
+		if (got != "") != c.isNamed || (c.isNamed && !strings.Contains(got, "pool linux has no ready worker, and 2 jobs wait")) {
+			t.Errorf("%+v: %q", c, got)
 		}
 	}
 }
