@@ -91,6 +91,9 @@ func (w *Worker) Reload() error {
 	return nil
 }
 
+// CapabilityFile returns the file from which Complete has read the capability; "" if it came from no file.
+func (c *Config) CapabilityFile() string { return c.file }
+
 // readAgain reads the capability's file again, if there is one.
 func (c *Config) readAgain() (capability.Capability, []seal.Key, error) {
 	if c.file == "" {

@@ -66,6 +66,7 @@ const (
 	ImageLabels
 	Platform
 	CIRun
+	SecretEnv
 
 	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
@@ -76,7 +77,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{CIRun: 22}
+var laterLevels = map[Features]uint32{CIRun: 22, SecretEnv: 22}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {
@@ -137,6 +138,7 @@ var features = append([]featureInfo{
 	{Reopen, "reopen", "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 	{Platform, "platform", "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
 	{CIRun, "ci-run", "weir run --ci inside CI", func(s *pb.JobSpec) bool { return s.GetCiRun() != nil }},
+	{SecretEnv, "secret-env", "--secret-env", func(s *pb.JobSpec) bool { return len(s.GetSecretEnv()) > 0 }},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {

@@ -675,7 +675,10 @@ type JobSpec struct {
 	// worker's. A Dockerfile has DockerJob.platform instead. From level 19.
 	Platform string `protobuf:"bytes,54,opt,name=platform,proto3" json:"platform,omitempty"`
 	// The job is a step of a CI run. Only for a command on the host or in a container. From level 22.
-	CiRun         *CIRun `protobuf:"bytes,55,opt,name=ci_run,json=ciRun,proto3" json:"ci_run,omitempty"`
+	CiRun *CIRun `protobuf:"bytes,55,opt,name=ci_run,json=ciRun,proto3" json:"ci_run,omitempty"`
+	// Ids of sealed secrets that the command also gets as variables of those names, sorted. Only for a command
+	// on the host or in a container. From level 22.
+	SecretEnv     []string `protobuf:"bytes,57,rep,name=secret_env,json=secretEnv,proto3" json:"secret_env,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1024,6 +1027,13 @@ func (x *JobSpec) GetPlatform() string {
 func (x *JobSpec) GetCiRun() *CIRun {
 	if x != nil {
 		return x.CiRun
+	}
+	return nil
+}
+
+func (x *JobSpec) GetSecretEnv() []string {
+	if x != nil {
+		return x.SecretEnv
 	}
 	return nil
 }
@@ -5399,7 +5409,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xc0\f\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xdf\f\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -5447,7 +5457,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"atMostOnce\x12*\n" +
 	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCaches\x12\x1a\n" +
 	"\bplatform\x186 \x01(\tR\bplatform\x12%\n" +
-	"\x06ci_run\x187 \x01(\v2\x0e.weir.v1.CIRunR\x05ciRunB\x06\n" +
+	"\x06ci_run\x187 \x01(\v2\x0e.weir.v1.CIRunR\x05ciRun\x12\x1d\n" +
+	"\n" +
+	"secret_env\x189 \x03(\tR\tsecretEnvB\x06\n" +
 	"\x04kind\"]\n" +
 	"\x05CIRun\x12-\n" +
 	"\tvariables\x18\x01 \x03(\v2\x0f.weir.v1.EnvVarR\tvariables\x12%\n" +

@@ -58,6 +58,27 @@ func checkCIRun(s *pb.JobSpec) error {
 	return checkEnv(s.CiRun.GetVariables())
 }
 
+// CheckSecretEnv checks the names of a job's secret variables.
+func CheckSecretEnv(s *pb.JobSpec) error {
+	command := cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
+	if len(s.SecretEnv) > 0 && command == nil {
+		return errors.New("--secret-env is only for a command on the host or in a container: use --secret")
+	}
+	var variables []*pb.EnvVar
+	for _, name := range s.SecretEnv {
+		variables = append(variables, &pb.EnvVar{Name: name})
+	}
+	if err := checkEnv(variables); err != nil {
+		return fmt.Errorf("--secret-env: %w", err)
+	}
+	for _, v := range command.GetEnv() {
+		if slices.Contains(s.SecretEnv, v.GetName()) {
+			return fmt.Errorf("both --env and --secret-env set the variable %s: remove one of them", v.Name)
+		}
+	}
+	return nil
+}
+
 func checkArguments(argv []string) error {
 	if len(argv) > MaxArgs {
 		return fmt.Errorf("the command has %d arguments, at most %d are allowed", len(argv), MaxArgs)

@@ -85,7 +85,8 @@ func Check(s *pb.JobSpec) error {
 	if err := checkContainerOptions(k, s); err != nil {
 		return err
 	}
-	return cmp.Or(k.Check(s), checkServices(s), checkCIRun(s), jobkind.CheckConsole(s), jobkind.CheckPrepare(s), CheckFiles(s))
+	return cmp.Or(k.Check(s), checkServices(s), checkCIRun(s), CheckSecretEnv(s),
+		jobkind.CheckConsole(s), jobkind.CheckPrepare(s), CheckFiles(s))
 }
 
 func checkContainerOptions(k *Kind, s *pb.JobSpec) error {

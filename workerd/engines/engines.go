@@ -31,11 +31,12 @@ import (
 
 // Engines holds the runners, caches and engines that a worker needs to run jobs.
 type Engines struct {
-	cfg    workerd.Config
-	flags  map[*Kind][]*pflag.Flag // each kind's flags; the first one allows the kind
-	limits cgroup.Limits           // resource limits of each command or step
-	memory bytesize.Size           // for all jobs together; 0: the machine decides
-	custom []string                // KIND=PATH
+	cfg     workerd.Config
+	flags   map[*Kind][]*pflag.Flag // each kind's flags; the first one allows the kind
+	flagSet *pflag.FlagSet          // all flags of the worker
+	limits  cgroup.Limits           // resource limits of each command or step
+	memory  bytesize.Size           // for all jobs together; 0: the machine decides
+	custom  []string                // KIND=PATH
 
 	teams       bool // --teams
 	networks    networks
@@ -58,7 +59,7 @@ type Engines struct {
 
 // New adds the flags of all kinds of job to f, and returns the Engines that they configure.
 func New(f *pflag.FlagSet) *Engines {
-	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
+	x := &Engines{flags: map[*Kind][]*pflag.Flag{}, flagSet: f}
 	f.Var(&x.memory, "memory",
 		"memory `size` for all jobs together; a job's --memory takes its part of the slots (default: "+
 			"the machine's or the cgroup's, less a reserve)")

@@ -19,11 +19,13 @@ var containerNeeds = []string{"git", "processes", "disk", "root", "runc", "cgrou
 // containerKinds are the kinds of job that only Linux can run.
 var containerKinds = []*Kind{
 	{
-		Name: "sandbox", Needs: containerNeeds,
-		flags: func(_ *Engines, f *pflag.FlagSet) {
-			f.Bool("allow-sandbox", false, "run container jobs: commands in a base image, for weir submit --image (root only)")
+		Name: "sandbox", Needs: containerNeeds, Section: "Container jobs",
+		flags: func(x *Engines, f *pflag.FlagSet) {
+			f.BoolVar(&x.allowsSandbox, "allow-sandbox", false, "run container jobs: commands in a base image, for weir submit --image (root only)")
+			f.StringArrayVar(&x.mounts, "container-mount", nil, containerMountHelp)
 		},
-		open: (*Engines).openSandbox,
+		check: (*Engines).checkMountFlags,
+		open:  (*Engines).openSandbox,
 	},
 	{
 		Name: "obuilder", Needs: containerNeeds, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
@@ -46,6 +48,9 @@ var containerKinds = []*Kind{
 type containerEngines struct {
 	obuilder obuilderEngine
 	docker   dockerEngine
+
+	allowsSandbox bool
+	mounts        []string // --container-mount
 }
 
 // defaultPIDs is the default of --step-pids.

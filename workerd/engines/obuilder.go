@@ -184,6 +184,10 @@ func (es *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 
 // openSandbox makes the executor of commands in base images.
 func (es *Engines) openSandbox(env workerd.Env) (Executors, error) {
+	mounts, err := es.openHostMounts(env)
+	if err != nil {
+		return nil, err
+	}
 	if err := es.openContainers(env); err != nil {
 		return nil, err
 	}
@@ -198,6 +202,7 @@ func (es *Engines) openSandbox(env workerd.Env) (Executors, error) {
 		Networks:       es.networks.policy,
 		ServiceTimeout: es.networks.serviceTimeout,
 		WhyNoTerminals: whyNoTerminals,
+		HostMounts:     mounts,
 	})
 	return Executors{"sandbox": e}, err
 }

@@ -49,7 +49,7 @@ type Task struct {
 	// nil if the job has none of these.
 	Files *jobfiles.Attempt
 
-	Secrets map[string][]byte // by id; never put them in a log, a file on disk, an argument or an environment variable
+	Secrets map[string][]byte // by id; never put them in a log, a file on disk or an argument; for variables, see SecretVariables
 	// GitCredentials are the job's own git credentials, or nil. They are used only for the
 	// checkout: see SetSecrets.
 	GitCredentials []byte

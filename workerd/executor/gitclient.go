@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/internal/git/gitlogin"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // SetSecrets gives the task the job's secrets. The secret with the job's git credentials goes to
@@ -28,4 +29,17 @@ func (t Task) listMaskedValues() [][]byte {
 		values = append(append(values, t.GitCredentials), login.Forms()...)
 	}
 	return values
+}
+
+// SecretVariables returns the secrets that the job's command gets as variables, each as NAME=VALUE. No other
+// process may get them. The error is a *jobfault.Failure.
+func (t Task) SecretVariables() (env []string, _ error) {
+	for _, name := range t.Spec.GetSecretEnv() {
+		value, isSecret := t.Secrets[name]
+		if !isSecret || slices.Contains(value, 0) {
+			return nil, jobfault.Failed("the variable %.130q needs a secret of that name without a zero byte", name)
+		}
+		env = append(env, name+"="+string(value))
+	}
+	return env, nil
 }

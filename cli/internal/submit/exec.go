@@ -67,7 +67,7 @@ func Shell(c *cobra.Command, e *cmdenv.Env, o *ExecOptions, args []string) error
 	// Insist on a terminal if the user has one: a shell that fell back to pipes would show
 	// no prompt.
 	o.console.ForceTerminal = o.console.ChooseTerminal(e) != nil
-	if len(o.secrets.Files) > 0 && !o.allowShell {
+	if len(o.secrets.SortedIDs()) > 0 && !o.allowShell {
 		return cmdenv.UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
 	}
 	if len(args) == 0 {

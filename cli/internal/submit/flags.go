@@ -189,6 +189,8 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil,
 		"secret for the build, as `ID:FILE` (ID:- reads standard input), or ID to take your variable of that name; "+
 			"it is encrypted here, and only the pool's workers can open it; may be repeated")
+	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Variables, "secret-env", nil,
+		"like --secret `NAME`, and the command also gets the secret as the variable NAME; may be repeated")
 	t.declare(inAll|withFinishedJob).StringVar(&o.secrets.Key, "pool-key", "",
 		"with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 	t.declare(inAll|withFinishedJob).BoolVar(&o.allowShell, "allow-shell", false,

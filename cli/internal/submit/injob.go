@@ -105,6 +105,9 @@ func (o *ExecOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	unpinned := jobview.PinImages(spec, func() []byte { return jobview.ReadLogStart(c.Context(), cl, old) })
 	spec.AllowShell = o.allowShell
 	spec.TimeLimitMs = cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
+	if err := o.addSecretEnv(spec); err != nil {
+		return err
+	}
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
 		err = o.gitLogin.addToJob(e, c.Flags(), spec, secrets)
@@ -163,6 +166,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 		spec.Prepare = ""
 	}
 	spec.Sealed = nil
+	spec.SecretEnv = nil
 	if spec.Git != nil {
 		spec.Git.CredentialsSecret = ""
 	}
@@ -199,6 +203,8 @@ func introduceShell(e *cmdenv.Env, old *pb.Job, spec *pb.JobSpec, secrets map[st
 		case secrets[id] != nil:
 		case id == old.Spec.Git.GetCredentialsSecret():
 			flags = append(flags, "--git-credentials FILE")
+		case slices.Contains(old.Spec.SecretEnv, id):
+			flags = append(flags, "--secret-env "+ui.Clean(id))
 		default:
 			flags = append(flags, "--secret "+ui.Clean(id)+":FILE")
 		}

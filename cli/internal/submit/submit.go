@@ -60,6 +60,9 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	o.usedSecrets = job.Secrets
 	o.warnings = job.Warnings
 	o.addCIRun(spec)
+	if err := o.addSecretEnv(spec); err != nil {
+		return nil, err
+	}
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
 		return nil, err
 	}
@@ -265,6 +268,17 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 		return err
 	}
 	return o.uploadAndSubmit(c.Context(), e, cl, req, secrets)
+}
+
+// addSecretEnv replaces the names of a job's secret variables with those of --secret-env.
+func (o *Options) addSecretEnv(spec *pb.JobSpec) (err error) {
+	if spec.SecretEnv, err = o.secrets.SortedVariables(); err != nil {
+		return err
+	}
+	if err := kinds.CheckSecretEnv(spec); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	return nil
 }
 
 // isLocalFile reports whether word names an existing file by a relative path, and so may come from

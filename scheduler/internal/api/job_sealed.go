@@ -10,6 +10,11 @@ import (
 // checkSealed validates a job's encrypted secrets as far as possible without decrypting them.
 func checkSealed(s *pb.JobSpec) error {
 	sealed := s.Sealed
+	for _, name := range s.SecretEnv {
+		if !slices.Contains(sealed.GetIds(), name) {
+			return invalidError("JobSpec.secret_env names %.130q, which is not among the job's sealed secrets", name)
+		}
+	}
 	switch {
 	case sealed == nil:
 		return nil

@@ -105,15 +105,17 @@ const Hostname = "builder"
 
 // Command is a command and its environment.
 type Command struct {
-	Argv    []string
-	Env     []string // NAME=VALUE
-	Dir     string   // created if missing
-	User    spec.User
-	Groups  []uint32       // the user's supplementary groups
-	Network string         // "": only the loopback interface; or spec.HostNetwork
-	Join    *JoinedNetwork // if not nil, it replaces Network
-	Binds   []Bind
-	Secrets []Secret
+	Argv []string
+	Env  []string // NAME=VALUE
+	// SecretEnv has further variables, which override Env. No file on a disk gets their values.
+	SecretEnv []string
+	Dir       string // created if missing
+	User      spec.User
+	Groups    []uint32       // the user's supplementary groups
+	Network   string         // "": only the loopback interface; or spec.HostNetwork
+	Join      *JoinedNetwork // if not nil, it replaces Network
+	Binds     []Bind
+	Secrets   []Secret
 	Options
 
 	// Grace returns how long processes have between SIGTERM and SIGKILL, given the cause of the
@@ -149,10 +151,12 @@ type JoinedNetwork struct {
 	Resolver string // the text of /etc/resolv.conf; "": keep the image's file
 }
 
-// Bind is a directory of the host that the command can write to.
+// Bind is a directory of the host that the command can write to, unless it is the operator's.
 type Bind struct {
 	Source, Target string
 	Setuid         bool // set-user-ID bits and file capabilities take effect in it
+	// IsOperators marks a file or directory that weir has not made. It is read-only, and keeps its owner.
+	IsOperators bool
 }
 
 // Secret is a file that only the command's user can read.

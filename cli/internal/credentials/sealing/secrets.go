@@ -18,8 +18,9 @@ import (
 
 // Secrets holds the command-line options that specify a job's secrets.
 type Secrets struct {
-	Files []string // each in the form ID:FILE, or the name of a variable
-	Key   string   // id of the pool's key to trust; if empty, the id in the capability is used
+	Files     []string // each in the form ID:FILE, or the name of a variable
+	Variables []string // names of variables that the command gets as variables too
+	Key       string   // id of the pool's key to trust; if empty, the id in the capability is used
 }
 
 // SortedIDs returns the ids of the secrets, without reading them.
@@ -28,8 +29,21 @@ func (s *Secrets) SortedIDs() (ids []string) {
 		id, _, _ := strings.Cut(text, ":")
 		ids = append(ids, id)
 	}
+	ids = append(ids, s.Variables...)
 	slices.Sort(ids)
 	return ids
+}
+
+// SortedVariables returns the value of JobSpec.SecretEnv. Its error leaves out a name that is not set, which
+// may be a pasted secret.
+func (s *Secrets) SortedVariables() ([]string, error) {
+	for i, name := range s.Variables {
+		if _, isSet := os.LookupEnv(name); !isSet {
+			return nil, cmdenv.UsageError("--secret-env number %d names no variable that is set: "+
+				"want the name of an exported variable, without $ or a value", i+1)
+		}
+	}
+	return slices.Sorted(slices.Values(s.Variables)), nil
 }
 
 // ReadsStdin reports whether standard input holds a secret.
@@ -54,6 +68,16 @@ func (s *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
 			return nil, cmdenv.UsageError("--secret %s is given twice", id)
 		}
 		secrets[id] = value
+	}
+	names, err := s.SortedVariables()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if _, twice := secrets[name]; twice {
+			return nil, cmdenv.UsageError("the secret %s is given twice: one --secret-env gives both a variable and a file", name)
+		}
+		secrets[name] = []byte(os.Getenv(name))
 	}
 	if err := seal.Check(secrets); err != nil {
 		return nil, cmdenv.UsageError("%w", err)

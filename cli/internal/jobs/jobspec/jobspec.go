@@ -70,6 +70,7 @@ func (d *description) addKind(s *pb.JobSpec) {
 	d.addLines("prepare", strings.Split(strings.TrimSpace(s.Prepare), "\n")...)
 	d.addLines("command", ui.CommandLine(cmd.GetArgv()))
 	d.addNames("variables", cmd.GetEnv())
+	d.addIf(len(s.SecretEnv) > 0, "secret variables", strings.Join(s.SecretEnv, " "))
 	d.addNames("CI variables", s.CiRun.GetVariables())
 	d.addIf(cmd.GetDir() != "", "directory", cmd.GetDir())
 }

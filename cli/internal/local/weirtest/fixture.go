@@ -187,7 +187,7 @@ func (f *Fixture) StartHostWorker(by []string, name, capFile string, flags ...st
 	if os.Geteuid() == 0 {
 		all = append(all, "--job-user", "nobody")
 	}
-	if !slices.Contains(flags, "--teams") {
+	if !slices.Contains(flags, "--teams") && !slices.Contains(flags, "--isolate") {
 		all = append(all, "--isolate=false")
 	}
 	p, err := f.StartWorkerBy(by, name, capFile, append(all, flags...)...)

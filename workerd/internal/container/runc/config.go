@@ -80,6 +80,7 @@ func (inst *instance) prepareConfig() ([]byte, error) {
 		Mounts:   inst.mountConfig(),
 		Linux:    linux,
 	}
+	config.Process.Env = inst.addSecretEnv(inst.Env)
 	addTerminal(config.Process, inst.Streams)
 	var err error
 	if linux.Seccomp, err = inst.cfg.seccompConfig(config); err != nil {
@@ -93,13 +94,12 @@ func (inst *instance) prepareConfig() ([]byte, error) {
 	return json.Marshal(config)
 }
 
-// processConfig describes the container's first process. Its guests get the same rights.
+// processConfig describes the container's first process, without its variables. Its guests get the same rights.
 func (inst *instance) processConfig() *specs.Process {
 	capabilities := inst.allowedCapabilities()
 	return &specs.Process{
 		User:         specs.User{UID: uint32(inst.User.UID), GID: uint32(inst.User.GID), AdditionalGids: inst.listGroups()},
 		Args:         inst.processArgs(),
-		Env:          inst.Env,
 		Cwd:          inst.Dir,
 		Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
 		OOMScoreAdj:  &inst.oomScore,
@@ -165,6 +165,9 @@ func (inst *instance) mountConfig() []specs.Mount {
 	all = append(all, inst.files...)
 	for _, b := range inst.Binds {
 		options := []string{"bind", "rw", "nodev"}
+		if b.IsOperators {
+			options = []string{"bind", "ro", "rprivate", "nodev"}
+		}
 		if !b.Setuid {
 			options = append(options, "nosuid")
 		}

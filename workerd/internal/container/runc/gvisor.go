@@ -36,6 +36,10 @@ var ErrNoTerminals = errors.New("containers have no terminals with --runtime run
 // because runc cannot read gVisor's state.
 const gvisorState = "gvisor"
 
+// gvisorStateInMemory replaces gvisorState for a container with secret variables. Unlike runc, gVisor
+// stores a container's variables in its state.
+const gvisorStateInMemory = "secrets/gvisor"
+
 // findGVisorFlags returns the flags that every container needs with this version of gVisor.
 func findGVisorFlags(ctx context.Context, program string) ([]string, error) {
 	var known bytes.Buffer
@@ -130,7 +134,11 @@ func (inst *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
 // removeGVisorState deletes gVisor's remaining containers and state files. They may be from an
 // earlier worker process, even if this one uses runc.
 func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error {
-	dir := s.pathTo(gvisorState)
+	return errors.Join(s.removeGVisorStateIn(ctx, s.pathTo(gvisorState), hasRebooted),
+		s.removeGVisorStateIn(ctx, s.pathTo(gvisorStateInMemory), hasRebooted))
+}
+
+func (s *Sandbox) removeGVisorStateIn(ctx context.Context, dir string, hasRebooted bool) error {
 	program := "runsc"
 	if s.gvisor {
 		program = s.cfg.Program

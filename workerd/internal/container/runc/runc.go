@@ -141,17 +141,19 @@ func (s *Sandbox) Close() error {
 // runcEnv is the whole environment of runc.
 var runcEnv = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 
-// runcArguments returns the arguments for a call of runc.
-func (s *Sandbox) runcArguments(args ...string) []string {
+// runcArguments returns the arguments for a call of runc about the container.
+func (inst *instance) runcArguments(args ...string) []string {
 	state := "state"
-	if s.gvisor {
+	if inst.gvisor && len(inst.SecretEnv) > 0 {
+		state = gvisorStateInMemory
+	} else if inst.gvisor {
 		state = gvisorState
 	}
-	return append([]string{"--root", s.pathTo(state)}, args...)
+	return append([]string{"--root", inst.pathTo(state)}, args...)
 }
 
-func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
-	return callRuntime(ctx, s.cfg.Program, s.runcArguments(args...)...)
+func (inst *instance) callRunc(ctx context.Context, args ...string) error {
+	return callRuntime(ctx, inst.cfg.Program, inst.runcArguments(args...)...)
 }
 
 func callRuntime(ctx context.Context, program string, args ...string) error {
@@ -253,7 +255,7 @@ func (inst *instance) writeBundle() error {
 	if err := os.Mkdir(inst.bundle, 0o700); err != nil {
 		return err
 	}
-	if len(inst.Secrets) > 0 {
+	if len(inst.Secrets) > 0 || len(inst.SecretEnv) > 0 {
 		if err := inst.writeSecrets(); err != nil {
 			return err
 		}
@@ -265,7 +267,7 @@ func (inst *instance) writeBundle() error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(inst.bundle, "config.json"), config, 0o600)
+	return inst.writeConfig(config)
 }
 
 func (inst *instance) run(ctx context.Context, out io.Writer) (container.Exit, error) {

@@ -59,11 +59,11 @@ func TestLeftoverContainersAreStopped(t *testing.T) {
 	k := s.newContainer(enginetest.BusyboxTree(t), container.Command{Argv: []string{"/bin/sleep", "1000"}, Dir: "/",
 		Secrets: []container.Secret{{Target: "/s", Value: []byte("x")}}})
 	testenv.Must(t, k.writeBundle())
-	testenv.Must(t, exec.Command("runc", s.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run())
+	testenv.Must(t, exec.Command("runc", k.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run())
 	testenv.Must(t, os.MkdirAll(s.pathTo("state/half-made"), 0o700))
 	next, err := Open(t.Context(), Config{Dir: dir})
 	testenv.Must(t, err)
-	if err := next.callRunc(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
+	if err := k.callRunc(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("the container is left: %v", err)
 	}
 	for _, part := range []string{"state", "bundles", "secrets"} {

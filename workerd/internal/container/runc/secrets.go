@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -56,4 +58,24 @@ func (inst *instance) writeSecrets() error {
 		}
 	}
 	return nil
+}
+
+// addSecretEnv returns env with the command's secret variables, which replace those of the same names.
+func (inst *instance) addSecretEnv(env []string) []string {
+	env = slices.Clone(env)
+	for _, secret := range inst.SecretEnv {
+		name, _, _ := strings.Cut(secret, "=")
+		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, name+"=") })
+	}
+	return append(env, inst.SecretEnv...)
+}
+
+// writeConfig writes the runtime's configuration. With secret variables it stays in memory, and the bundle has a link to it.
+func (inst *instance) writeConfig(config []byte) error {
+	file := filepath.Join(inst.bundle, "config.json")
+	if len(inst.SecretEnv) == 0 {
+		return os.WriteFile(file, config, 0o600)
+	}
+	inMemory := filepath.Join(inst.secrets, "config.json")
+	return errors.Join(os.WriteFile(inMemory, config, 0o600), os.Symlink(inMemory, file))
 }

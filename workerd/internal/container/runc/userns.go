@@ -77,6 +77,8 @@ func (inst *instance) addUserNamespace(config *specs.Spec) (err error) {
 	}
 	for i := range config.Mounts {
 		switch m := &config.Mounts[i]; {
+		case m.Type == "bind" && inst.isOperators(m.Source):
+			m.Source, err = inst.ids.ShowReadOnly(m.Source)
 		case m.Type == "bind":
 			m.Source, err = inst.mapPath(m.Source)
 		case m.Type == "sysfs" && !inst.makesNetwork():
@@ -93,6 +95,10 @@ func (inst *instance) addUserNamespace(config *specs.Spec) (err error) {
 		}
 	}
 	return nil
+}
+
+func (inst *instance) isOperators(source string) bool {
+	return slices.ContainsFunc(inst.Binds, func(b container.Bind) bool { return b.IsOperators && b.Source == source })
 }
 
 // mapPath returns the path at which the container finds a directory, or a file that was written for it.

@@ -60,6 +60,25 @@ func (r *Range) GiveFile(file string) (string, error) {
 	return target, bindMount(file, target, unix.MountAttr{})
 }
 
+// ShowReadOnly returns a path at which the container can read a file or directory, on any file system. Its
+// owners have no ids in the container, so even root gets only the permissions for others.
+func (r *Range) ShowReadOnly(path string) (target string, _ error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", err
+	}
+	if info.IsDir() {
+		target, err = r.MakeMountPoint()
+	} else {
+		target = r.nextPath()
+		err = unix.Mknod(target, unix.S_IFREG, 0)
+	}
+	if err != nil {
+		return "", err
+	}
+	return target, bindMount(path, target, unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+}
+
 // bindMount mounts source at target, and clears the flags nosuid, nodev and noexec. The runtime
 // sets the flags that it wants, but cannot clear any from inside a user namespace.
 func bindMount(source, target string, attr unix.MountAttr) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// sharedMemoryDir is the in-memory file system that every user of a Linux machine can write to.
-const sharedMemoryDir = "/dev/shm"
+// BaseDir is the in-memory file system that every user of a Linux machine can write to.
+const BaseDir = "/dev/shm"
 
 // Area is one worker's directory for secrets. The worker holds a lock on a file next to it while it
 // runs.
@@ -33,7 +33,7 @@ func Open(workDir string) (*Area, error) {
 	if runtime.GOOS != "linux" {
 		return nil, fmt.Errorf("%s has no private place in memory for them", runtime.GOOS)
 	}
-	a, err := openArea(sharedMemoryDir, workDir)
+	a, err := openArea(BaseDir, workDir)
 	if err != nil {
 		return nil, fmt.Errorf("make an in-memory directory for secrets: %w", err)
 	}

@@ -204,7 +204,12 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 			return nil, err
 		}
 	}
+	secretEnv, err := a.Task.SecretVariables()
+	if err != nil {
+		return nil, err
+	}
 	command := a.newCommand(ctx, dir, a.Task.Console)
+	command.Env = mergeVariables(command.Env, secretEnv)
 	command.Argv = a.program.Argv
 	command.Stdin = a.program.Stdin
 	command.Result = a.program.Result

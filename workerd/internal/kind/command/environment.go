@@ -45,7 +45,13 @@ func (a *attempt) buildEnvironment(console *executor.Console) []string {
 	if a.Task.Console == nil {
 		env.set("CI", "true")
 	}
-	for _, kv := range slices.Concat(a.area.Passed, console.Variables(), a.Variables(a.program.Env, a.jobPath(a.Checkout()), a.SecretDir)) {
+	return mergeVariables(env.list, a.area.Passed, console.Variables(), a.Variables(a.program.Env, a.jobPath(a.Checkout()), a.SecretDir))
+}
+
+// mergeVariables joins lists of NAME=VALUE. A later variable overrides an earlier one.
+func mergeVariables(lists ...[]string) []string {
+	var env variables
+	for _, kv := range slices.Concat(lists...) {
 		name, value, _ := strings.Cut(kv, "=")
 		env.set(name, value)
 	}

@@ -53,6 +53,7 @@ type Config struct {
 	Networks       privatenet.Policy
 	ServiceTimeout time.Duration // 0: DefaultServiceTimeout
 	WhyNoTerminals error         // nil: containers can have terminals
+	HostMounts     *HostMounts   // may be nil
 }
 
 // Executor runs sandbox jobs.
@@ -61,7 +62,10 @@ type Executor struct {
 	area *jobdir.Area
 }
 
-var _ executor.Checked = (*Executor)(nil)
+var (
+	_ executor.Checked   = (*Executor)(nil)
+	_ executor.Dependent = (*Executor)(nil)
+)
 
 // New makes the work directory and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
@@ -113,7 +117,16 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 
-	serviceNet, err := e.openServiceNetwork(ctx, a, network, own, out)
+	hostBinds, err := e.cfg.HostMounts.listBinds()
+	if err != nil {
+		return nil, err
+	}
+	secretEnv, err := t.SecretVariables()
+	if err != nil {
+		return nil, err
+	}
+
+	serviceNet, err := e.openServiceNetwork(ctx, a, network, own, hostBinds, out)
 	defer func() {
 		hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
 		a.EndCommand() // This stops the services, unless another command still uses them.
@@ -166,7 +179,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		User:    user.User,
 		Groups:  user.groups,
 		Join:    serviceNet.joinNetwork(serviceNet.services),
-		Binds:   binds,
+		Binds:   append(binds, hostBinds...),
 		Options: options,
 		Grace:   func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, e.cfg.Grace)) },
 		Kill:    t.Kill,
@@ -180,6 +193,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	command.Argv = job.GetCommand().GetArgv()
 	command.Dir = path.Join(Mount, dir)
 	command.Secrets = secrets
+	command.SecretEnv = secretEnv
 	command.Streams = t.Console.Streams()
 	command.ServeGuests = serviceNet.serveGuests(t, env)
 	exit, err := c.Run(ctx, command, out)
