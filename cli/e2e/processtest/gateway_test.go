@@ -298,16 +298,28 @@ func (c *gatewayCluster) runBuilds(count int, spec string) {
 
 // sumCPUSeconds returns the CPU time of processes and of their ended children, by role.
 func sumCPUSeconds(t testing.TB, roles map[*local.Process]string) map[string]float64 {
-	const ticksPerSecond = 100
 	sums := map[string]float64{}
 	for p, role := range roles {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
+		seconds, err := readProcessCPUSeconds(p.Pid())
 		testenv.Must(t, err)
-		for _, field := range strings.Fields(string(stat))[13:17] { // utime, stime, cutime and cstime
-			ticks, err := strconv.ParseFloat(field, 64)
-			testenv.Must(t, err)
-			sums[role] += ticks / ticksPerSecond
-		}
+		sums[role] += seconds
 	}
 	return sums
+}
+
+// readProcessCPUSeconds returns the CPU time of a process and its ended children.
+func readProcessCPUSeconds(pid int) (seconds float64, _ error) {
+	const ticksPerSecond = 100
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	for _, field := range strings.Fields(string(stat))[13:17] { // utime, stime, cutime and cstime
+		ticks, err := strconv.ParseFloat(field, 64)
+		if err != nil {
+			return 0, err
+		}
+		seconds += ticks / ticksPerSecond
+	}
+	return seconds, nil
 }

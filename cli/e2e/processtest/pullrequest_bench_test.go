@@ -3,11 +3,14 @@
 package processtest
 
 import (
+	"crypto/rand"
 	"flag"
 	"fmt"
+	"io/fs"
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -25,79 +29,125 @@ import (
 var (
 	benchRepository = flag.String("repository", "", "`path` of a git repository for BenchmarkPullRequest (default: a generated one)")
 	benchPackages   = flag.Int("packages", 18_700, "`number` of packages in the generated repository; the default gives 42,000 inodes")
-	benchBases      = flag.Int("bases", 61, "`number` of bases onto which a pull request is copied")
 )
 
-// BenchmarkPullRequest measures the CPU time of a worker and its children for the jobs of opam-repo-ci. Each job merges
-// a pull request of one file, copies the tree onto a base, and runs a trivial step.
+const jobsPerBase = 3
+
+// BenchmarkPullRequest measures the CPU time of a worker and its descendants for the jobs of opam-repo-ci. Each job merges
+// a pull request of one file, copies the tree onto a base, and runs a trivial step with a download cache.
 func BenchmarkPullRequest(b *testing.B) {
-	const slots, jobsPerBase = 32, 3
+	const slots, bases = 32, 60
 	testenv.NeedRoot(b)
-	p := startPullRequestBench(b, slots)
-	for b.Loop() {
-		pull := p.proposeChange()
-		first := p.measure(func() { p.awaitJob(p.startJob(pull, 0, 0)) })
-		b.ReportMetric(p.measure(func() { p.awaitJob(p.startJob(pull, 1, 0)) }), "other-base-cpu-s")
-		b.ReportMetric(p.measure(func() { p.awaitJob(p.startJob(pull, 1, 1)) }), "cached-cpu-s")
-		b.ReportMetric(first+p.measureRemoval(), "new-cpu-s")
+	p := startPullRequests(b, *benchPackages)
+	p.startWorker(p.Binary, slots)
+	p.buildBases(bases)
+	p.awaitJob(p.startJob(p.proposeChange(), 0, "true")) // for the clone
+	p.measureRemoval()
 
-		pull = p.proposeChange()
-		whole := p.measure(func() {
-			var jobs []uint64
-			for i := range *benchBases * jobsPerBase {
-				jobs = append(jobs, p.startJob(pull, i/jobsPerBase, i%jobsPerBase))
+	for _, load := range []struct {
+		name           string
+		jobs           int
+		downloadsEvery int // 0: no job adds to the cache
+	}{
+		{"one-job", 1, 0},
+		{"8-bases", 8 * jobsPerBase, 0},
+		{"60-bases", bases * jobsPerBase, 0},
+		{"downloads", bases * jobsPerBase, 10},
+	} {
+		b.Run(load.name, func(b *testing.B) {
+			p := *p
+			p.TB = b
+			for b.Loop() {
+				pull, old := p.proposeChange(), p.listTrees()
+				seconds := p.measure(func() { p.runJobs(pull, load.jobs, load.downloadsEvery) })
+				bytes, _ := p.measureSpace(old)
+				b.ReportMetric(seconds+p.measureRemoval(), "cpu-s")
+				b.ReportMetric(float64(bytes)/1e6, "disk-MB")
 			}
-			for _, job := range jobs {
-				p.awaitJob(job)
-			}
+			b.ReportMetric(p.readPeakMegabytes(), "worker-MB")
 		})
-		b.ReportMetric(whole+p.measureRemoval(), "whole-cpu-s")
 	}
-	b.ReportMetric(p.readPeakMegabytes(), "worker-MB")
 }
 
-type pullRequestBench struct {
+// pullRequests is a cluster with one worker that builds pull requests of a package repository.
+type pullRequests struct {
 	weirtest.Fixture
-	worker          *local.Process
-	ci              *client.Client
-	repository, url string
-	proposals       int
+	worker                    *local.Process
+	ci                        *client.Client
+	repository, url, registry string
 }
 
-// startPullRequestBench starts a worker that has the repository's clone and all bases.
-func startPullRequestBench(b *testing.B, slots int) *pullRequestBench {
-	p := &pullRequestBench{Fixture: weirtest.Start(b, local.Config{Nodes: 1})}
+// startPullRequests starts all but the worker.
+func startPullRequests(t testing.TB, packages int) *pullRequests {
+	p := &pullRequests{Fixture: weirtest.Start(t, local.Config{Nodes: 1}), registry: enginetest.ServeBusybox(t)}
 	p.RunAsAdmin("pool", "create", "p", "--lease-ttl", "10m", "--worker-cap", "worker.cap")
 	p.RunAsAdmin("client", "add", "ci", "--file", "ci.cap")
 	p.ci, p.repository = p.DialFile(p.Path("ci.cap")), p.Path("git", "index.git")
-	p.worker = p.StartHostWorker(nil, "w", p.Path("worker.cap"), "--slots", fmt.Sprint(slots), "--allow-obuilder", "--health-check", "0",
-		"--work-dir", p.Path("work"), "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(b))
 	if *benchRepository != "" {
-		weirtest.RunGit(b, p.Path(), "clone", "--quiet", "--bare", "--single-branch", *benchRepository, p.repository)
+		weirtest.RunGit(t, p.Path(), "clone", "--quiet", "--bare", "--single-branch", *benchRepository, p.repository)
 	} else {
-		p.generateRepository()
+		p.generateRepository(packages)
 	}
-	server := httptest.NewServer(weirtest.GitHandler(b, p.Path("git")))
-	b.Cleanup(server.Close)
+	server := httptest.NewServer(weirtest.GitHandler(t, p.Path("git")))
+	t.Cleanup(server.Close)
 	p.url = server.URL + "/index.git"
-	for base := range max(2, *benchBases) {
-		p.awaitJob(p.submitSpec(describeBase(base), nil))
-	}
-	p.awaitJob(p.startJob(p.proposeChange(), 0, 0))
-	p.measureRemoval()
 	return p
 }
 
+// startWorker starts a program as the worker, after it has stopped the previous one.
+func (p *pullRequests) startWorker(program string, slots int) {
+	if p.worker != nil {
+		p.Must(p.worker.Stop())
+	}
+	own := p.Binary
+	p.Binary = program
+	defer func() { p.Binary = own }()
+	p.worker = p.StartHostWorker(nil, "w", p.Path("worker.cap"), "--slots", fmt.Sprint(slots), "--allow-obuilder", "--health-check", "0",
+		"--work-dir", p.Path("work"), "--registry-mirror", "docker.io=http://"+p.registry)
+}
+
+// describeBase returns the steps before the copy. As in opam's images, a user's home has an old checkout, which is removed.
 func describeBase(base int) string {
-	return fmt.Sprintf(`(from busybox) (shell /bin/sh -c) (run (shell "echo %d >/base"))`, base)
+	return fmt.Sprintf(`(from busybox) (shell /bin/sh -ec)
+		(run (shell "mkdir -p /home/opam/opam-repository/packages; cd /home/opam/opam-repository/packages; mkdir $(seq 1000); chown -R 1000:1000 /home/opam"))
+		(run (shell "echo %d >/base"))
+		(user (uid 1000) (gid 1000)) (workdir /home/opam)
+		(run (shell "rm -rf opam-repository/"))`, base)
+}
+
+func runWithDownloads(command string) string {
+	return fmt.Sprintf(`(run (cache (opam-archives (target /home/opam/download-cache))) (shell %q))`, command)
+}
+
+// buildBases gives the worker all bases, and fills the download cache.
+func (p *pullRequests) buildBases(count int) {
+	for base := range count {
+		p.awaitJob(p.submitSpec(describeBase(base), nil))
+	}
+	p.awaitJob(p.submitSpec(describeBase(0)+runWithDownloads("for i in $(seq 200); do echo $i >download-cache/$i; done"), nil))
+}
+
+// runJobs submits the jobs of a pull request at once, and waits for them.
+func (p *pullRequests) runJobs(pull string, count, downloadsEvery int) {
+	var jobs []uint64
+	for i := range count {
+		command := fmt.Sprint("cat download-cache/", i+1)
+		if downloadsEvery > 0 && i%downloadsEvery == 0 {
+			command += fmt.Sprintf(" >download-cache/%s-%d", pull, i)
+		}
+		jobs = append(jobs, p.startJob(pull, i/jobsPerBase, command))
+	}
+	for _, job := range jobs {
+		p.awaitJob(job)
+	}
 }
 
 // generateRepository makes two commits of a tree in which each version of a package has a directory with one file.
-func (p *pullRequestBench) generateRepository() {
+func (p *pullRequests) generateRepository(packages int) {
 	const versions = 4
 	weirtest.RunGit(p, p.Path(), "init", "--quiet", "--bare", "--initial-branch=main", p.repository)
 	var files strings.Builder
-	for i := range *benchPackages {
+	for i := range packages {
 		files.WriteString(formatFile(fmt.Sprintf("packages/p%d/p%[1]d.%d/opam", i/versions, i%versions), strings.Repeat(fmt.Sprintln("line of", i), 80)))
 	}
 	p.importCommit("main", "", files.String()+formatFile(".gitattributes", "opam text eol=lf\n"))
@@ -108,7 +158,7 @@ func formatFile(path, content string) string {
 	return fmt.Sprintf("M 644 inline %s\ndata %d\n%s\n", path, len(content), content)
 }
 
-func (p *pullRequestBench) importCommit(branch, parent, files string) string {
+func (p *pullRequests) importCommit(branch, parent, files string) string {
 	if parent != "" {
 		files = "from " + weirtest.RunGit(p, p.repository, "rev-parse", parent) + "\n" + files
 	}
@@ -119,25 +169,24 @@ func (p *pullRequestBench) importCommit(branch, parent, files string) string {
 }
 
 // proposeChange returns a new commit that needs a real merge.
-func (p *pullRequestBench) proposeChange() string {
-	p.proposals++
-	name := fmt.Sprint("proposed", p.proposals)
+func (p *pullRequests) proposeChange() string {
+	name := "proposed" + strings.ToLower(rand.Text())
 	return p.importCommit(name, "HEAD~1", formatFile("packages/"+name+"/"+name+".1/opam", "new\n"))
 }
 
-func (p *pullRequestBench) startJob(pull string, base, variant int) uint64 {
-	steps := fmt.Sprintf(`%s (user (uid 1000) (gid 1000)) (copy (src .) (dst /index/)) (run (shell "ls /index/packages/proposed* # %d"))`, describeBase(base), variant)
+func (p *pullRequests) startJob(pull string, base int, command string) uint64 {
+	steps := describeBase(base) + "(copy (src .) (dst opam-repository/))" + runWithDownloads("ls opam-repository/packages/proposed*; "+command)
 	return p.submitSpec(steps, &pb.GitContext{Url: p.url, Commits: []string{weirtest.RunGit(p, p.repository, "rev-parse", "HEAD"), pull}})
 }
 
-func (p *pullRequestBench) submitSpec(steps string, source *pb.GitContext) uint64 {
+func (p *pullRequests) submitSpec(steps string, source *pb.GitContext) uint64 {
 	spec := &pb.JobSpec{Git: source, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "(" + steps + ")"}}}
 	submitted, err := p.ci.Submit(p.Context(), &pb.SubmitRequest{Pool: "p", Spec: spec})
 	p.Must(err)
 	return submitted.Job
 }
 
-func (p *pullRequestBench) awaitJob(id uint64) {
+func (p *pullRequests) awaitJob(id uint64) {
 	job, err := p.ci.Follow(p.Context(), &pb.WatchRequest{Id: id}, silentFollower{})
 	p.Must(err)
 	if job.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -151,7 +200,7 @@ func (silentFollower) Event(*pb.JobEvent) error { return nil }
 func (silentFollower) Log(*pb.LogData) error    { return nil }
 
 // measure returns the worker's CPU seconds for some work, and for the deletions that it has begun.
-func (p *pullRequestBench) measure(work func()) float64 {
+func (p *pullRequests) measure(work func()) float64 {
 	before := p.readCPUSeconds()
 	work()
 	p.awaitWorkDir(isKeptCheckout)
@@ -162,7 +211,7 @@ func isKeptCheckout(name string) bool { return strings.HasPrefix(name, "attempt-
 
 // measureRemoval waits until the worker has deleted the checkouts that it keeps for later jobs. It returns the
 // CPU seconds for that, without the idle time before.
-func (p *pullRequestBench) measureRemoval() float64 {
+func (p *pullRequests) measureRemoval() float64 {
 	before, hasBegun := p.readCPUSeconds(), false
 	p.awaitWorkDir(func(name string) bool {
 		hasBegun = hasBegun || !isKeptCheckout(name)
@@ -174,13 +223,51 @@ func (p *pullRequestBench) measureRemoval() float64 {
 	return p.readCPUSeconds() - before
 }
 
-func (p *pullRequestBench) readCPUSeconds() float64 {
-	return sumCPUSeconds(p, map[*local.Process]string{p.worker: "worker"})["worker"]
+// readCPUSeconds adds up the worker and its living descendants, each with its ended children. git runs below a
+// supervisor that the worker keeps for the next command, so the worker's own count lacks it.
+func (p *pullRequests) readCPUSeconds() (seconds float64) {
+	for pids := []int{p.worker.Pid()}; len(pids) > 0; pids = pids[1:] {
+		own, _ := readProcessCPUSeconds(pids[0]) // a process that has ended counts with its parent
+		seconds += own
+		lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pids[0]))
+		p.Must(err)
+		for _, list := range lists {
+			children, _ := os.ReadFile(list) // the thread may have ended
+			for child := range strings.FieldsSeq(string(children)) {
+				pid, err := strconv.Atoi(child)
+				p.Must(err)
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return seconds
 }
 
-func (p *pullRequestBench) awaitWorkDir(mayStay func(name string) bool) {
+// listTrees returns the directories of the worker's results.
+func (p *pullRequests) listTrees() []string {
+	trees, err := filepath.Glob(filepath.Join(p.WorkerDir("w"), "state/obuilder/store/trees/*"))
+	p.Must(err)
+	return trees
+}
+
+// measureSpace returns what the worker's checkouts and new results take on the disk.
+func (p *pullRequests) measureSpace(oldTrees []string) (bytes int64, inodes int) {
+	trees := slices.DeleteFunc(p.listTrees(), func(tree string) bool { return slices.Contains(oldTrees, tree) })
+	for _, dir := range slices.Concat([]string{p.Path("work", "obuilder")}, trees) {
+		p.Must(filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+			if err == nil {
+				bytes += osfile.SpaceOf(info)
+				inodes++
+			}
+			return err
+		}))
+	}
+	return bytes, inodes
+}
+
+func (p *pullRequests) awaitWorkDir(mayStay func(name string) bool) {
 	deadline := time.Now().Add(10 * time.Minute)
-	for range time.Tick(20 * time.Millisecond) {
+	for range time.Tick(200 * time.Millisecond) {
 		entries, err := os.ReadDir(p.Path("work", "obuilder"))
 		p.Must(err)
 		if !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !mayStay(e.Name()) }) {
@@ -192,7 +279,7 @@ func (p *pullRequestBench) awaitWorkDir(mayStay func(name string) bool) {
 	}
 }
 
-func (p *pullRequestBench) readPeakMegabytes() float64 {
+func (p *pullRequests) readPeakMegabytes() float64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.worker.Pid()))
 	p.Must(err)
 	_, rest, _ := strings.Cut(string(status), "VmHWM:")

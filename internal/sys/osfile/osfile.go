@@ -4,6 +4,7 @@ package osfile
 
 import (
 	"errors"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -22,6 +23,19 @@ func SyncDir(dir string) error {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
+}
+
+// IsEmptyDir reports whether a directory has no entries. With an error, it reports false.
+func IsEmptyDir(dir string) (bool, error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return false, err
+	}
+	defer d.Close()
+	if _, err := d.Readdirnames(1); err != io.EOF {
+		return false, err
+	}
+	return true, nil
 }
 
 // CreateNameless makes a private file in dir that goes away when it is closed.

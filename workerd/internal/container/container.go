@@ -63,6 +63,18 @@ type CopyingStore interface {
 	MeasureCache(scope, name string) diskspace.Amount
 }
 
+// SharingStore is a Store in which many trees can have the files of one tree without a copy.
+type SharingStore interface {
+	// CanShare reports whether CreateSharing works on a base. It does not if the base has a shared tree itself.
+	CanShare(base string) bool
+	// CreateSharing is like Create, but the draft also has the files of the tree shared, wherever base does not hide
+	// them. Renaming a directory of them copies nothing. shared has no base, and the new tree counts as based on it.
+	CreateSharing(id, base, shared string) (Draft, error)
+	// FindLastCacheWrite returns when a draft with writes was last committed to any cache. That is now while
+	// such a draft is open, and zero if there has been none since the store was opened.
+	FindLastCacheWrite() time.Time
+}
+
 // Draft is a tree that is being made. The caller must call either Commit or Discard, once.
 type Draft interface {
 	Dir() string // on the host

@@ -33,6 +33,8 @@ type flight struct {
 	err     error // the flight's error, set before done is closed
 	pending bool  // not done yet
 
+	shared string // the result of Step.Shared, once the flight has pinned it
+
 	inspectors int             // builds that want to read failedTree
 	failedTree container.Draft // the tree that the step left, if the step failed
 }
@@ -46,7 +48,7 @@ func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 	for {
 		e.mu.Lock()
 		if e.index.entries[s.ID] != nil {
-			err := e.recordCacheHit(s.ID)
+			err := e.recordCacheHit(s)
 			e.mu.Unlock()
 			if err = errors.Join(err, e.replayLog(s, out)); err != nil {
 				e.unpinResult(s.ID)
@@ -106,11 +108,13 @@ func waitForFlight(ctx context.Context, f *flight) error {
 }
 
 // recordCacheHit counts a cache hit, and pins the result.
-func (e *Engine) recordCacheHit(id string) error {
-	e.metrics.hits.Inc()
-	e.index.entries[id].pins++
-	if err := e.index.markUsed(id, time.Now()); err != nil {
-		return fmt.Errorf("record the use of result %s: %w", id, err)
+func (e *Engine) recordCacheHit(s Step) error {
+	if !s.isShared {
+		e.metrics.hits.Inc()
+	}
+	e.index.entries[s.ID].pins++
+	if err := e.index.markUsed(s.ID, time.Now()); err != nil {
+		return fmt.Errorf("record the use of result %s: %w", s.ID, err)
 	}
 	return nil
 }
@@ -151,17 +155,22 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 		ctx = sharedwait.WithRelay(ctx, f.waits)
 	}
 	e.flights[s.ID] = f
-	e.metrics.misses.Inc()
+	if !s.isShared {
+		e.metrics.misses.Inc()
+	}
 	e.running.Go(func() {
 		defer cancel(nil)
 		r, err := e.produceResult(ctx, s, f)
-		e.finishFlight(s.ID, f, r, err)
+		e.finishFlight(s, f, r, err)
 	})
 	return f, nil
 }
 
 // produceResult makes a step's tree, and keeps it.
 func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, error) {
+	if err := e.ensureShared(ctx, s, f); err != nil {
+		return result{}, err
+	}
 	log := f.log
 	done := e.makeRoom(ctx, s.Writes)
 	defer done()
@@ -171,7 +180,8 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 	}
 	began := time.Now()
 	r, err := s.produceInto(ctx, Work{Dir: draft.Dir(), Log: log, Kill: f.kill})
-	r.Base = s.Base
+	r.Parents = joinParents(s.Base, f.shared)
+	r.IsShared = s.isShared
 	r.Created = began
 	err = withDiskError(err, log.fileError(), e.dir)
 	if s.Finish != nil {
@@ -186,6 +196,18 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 		return r, err
 	}
 	return r, e.index.writeResult(s.ID, r)
+}
+
+// createDraft starts a step's tree. If the store copies the base, it first makes room for that.
+func (e *Engine) createDraft(ctx context.Context, s Step) (container.Draft, error) {
+	if s.Shared != nil {
+		return e.store.(container.SharingStore).CreateSharing(s.ID, s.Base, s.Shared.ID)
+	}
+	if store, ok := e.store.(container.CopyingStore); ok && e.makesRoom {
+		done := e.makeRoom(ctx, store.MeasureCreate(s.Base))
+		defer done()
+	}
+	return e.store.Create(s.ID, s.Base)
 }
 
 // withDiskError adds to a step's error that the disk was full, or that the step's log could not be
@@ -224,14 +246,18 @@ func withDiskError(err, fault error, dir string) error {
 }
 
 // finishFlight ends a flight. The result becomes visible, pinned for all builds that wait.
-func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
+func (e *Engine) finishFlight(s Step, f *flight, r result, err error) {
 	e.mu.Lock()
 	if err == nil {
-		e.index.addEntry(&entry{result: r, id: id, used: time.Now(), pins: f.users})
+		now := time.Now()
+		e.index.addEntry(&entry{result: r, id: s.ID, used: now, pins: f.users, finished: now, fileTime: s.FileTime})
 	} else {
-		err = errors.Join(err, os.Remove(e.index.logPath(id)))
+		err = errors.Join(err, os.Remove(e.index.logPath(s.ID)))
 	}
-	delete(e.flights, id)
+	if f.shared != "" {
+		e.index.entries[f.shared].pins--
+	}
+	delete(e.flights, s.ID)
 	f.err = err
 	f.pending = false
 	e.mu.Unlock()

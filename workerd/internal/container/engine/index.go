@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,12 @@ import (
 // result is the index's record of a stored tree. Its file is written after the tree and the log,
 // and removed before them.
 type result struct {
-	Base    string          `json:"base,omitempty"`
+	// Parents has the id of the base, if there is one, and then a space and the id of Step.Shared, if there is one.
+	// Releases up to 0.12.0 take both for one id, find no such base, and remove the result. They would ignore a
+	// field of its own, and use the result without the shared files.
+	Parents  string `json:"base,omitempty"`
+	IsShared bool   `json:"isShared,omitempty"` // it is the result of a Step.Shared
+
 	Created time.Time       `json:"created"`
 	Image   container.Image `json:"image,omitzero"` // of a base image
 
@@ -43,12 +49,21 @@ type result struct {
 	log string // replaces the step's log in the cache; "": the whole log is kept
 }
 
+func joinParents(base, shared string) string { return strings.TrimSpace(base + " " + shared) }
+
+// listParents returns the results that r is based on.
+func (r result) listParents() []string { return strings.Fields(r.Parents) }
+
 // entry is a result in memory. Its file's modification time is the time of its last use.
 type entry struct {
 	result
 	id   string
 	used time.Time
 	pins int // builds that use it now
+
+	// Both are zero for a result from before the engine was opened.
+	finished time.Time
+	fileTime time.Time // see Step.FileTime
 
 	isRetired bool       // see Engine.RetireResult; it has no file
 	lastRead  *indexRead // of a base image whose tag has moved; may be nil
@@ -57,15 +72,15 @@ type entry struct {
 	leafIndex int // its position in index.leaves, while it has no children
 }
 
-// index lists all results. Each result but a base image is built on another, its base, so the results form
-// trees. Only a leaf, a result on which no other is built, can be removed. The engine's lock guards the index.
+// index lists all results. Most results are built on another, their base, and some also on a shared result.
+// Only a leaf, a result on which no other is built, can be removed. The engine's lock guards the index.
 type index struct {
 	dir     string
 	entries map[string]*entry
 
 	// These let a step or the pruner find an entry without reading all others.
 	leaves      leaves
-	images      map[string]*entry // the entries without a base
+	images      map[string]*entry // the base images
 	byCopyKey   map[CopyKey]*entry
 	copySources map[string]int // how many keys in byCopyKey have each Sources hash
 }
@@ -135,28 +150,30 @@ func (idx *index) loadResult(id string) (*entry, error) {
 func (idx *index) addWithBases(id string, stored map[string]*entry) bool {
 	e := stored[id]
 	delete(stored, id)
-	if e != nil && (e.Base == "" || idx.addWithBases(e.Base, stored)) {
+	isMissing := func(parent string) bool { return !idx.addWithBases(parent, stored) }
+	if e != nil && !slices.ContainsFunc(e.listParents(), isMissing) {
 		idx.addEntry(e)
 	}
 	return idx.entries[id] != nil
 }
 
-// addEntry adds a result whose base is in the index.
+// addEntry adds a result whose parents are in the index.
 func (idx *index) addEntry(e *entry) {
 	idx.entries[e.id] = e
 	heap.Push(&idx.leaves, e)
 	for _, key := range e.CopyKeys {
 		idx.addCopyKey(key, e)
 	}
-	if e.Base == "" {
+	if e.Parents == "" && !e.IsShared {
 		idx.images[e.id] = e
-		return
 	}
-	base := idx.entries[e.Base]
-	if base.children == 0 {
-		heap.Remove(&idx.leaves, base.leafIndex)
+	for _, id := range e.listParents() {
+		parent := idx.entries[id]
+		if parent.children == 0 {
+			heap.Remove(&idx.leaves, parent.leafIndex)
+		}
+		parent.children++
 	}
-	base.children++
 }
 
 // dropStrayFiles removes files that belong to no result.
@@ -223,10 +240,11 @@ func (idx *index) removeResult(id string) error {
 	for _, key := range e.CopyKeys {
 		idx.removeCopyKey(key, e)
 	}
-	if base := idx.entries[e.Base]; base != nil {
-		base.children--
-		if base.children == 0 {
-			heap.Push(&idx.leaves, base)
+	for _, parentID := range e.listParents() {
+		parent := idx.entries[parentID]
+		parent.children--
+		if parent.children == 0 {
+			heap.Push(&idx.leaves, parent)
 		}
 	}
 	return nil

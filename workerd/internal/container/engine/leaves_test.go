@@ -22,7 +22,9 @@ func (emptyStore) List() ([]string, error) { return nil, nil }
 func scanForOldestLeaf(x *index, before time.Time) (oldest *entry) {
 	isBase := map[string]bool{}
 	for _, e := range x.entries {
-		isBase[e.Base] = true
+		for _, parent := range e.listParents() {
+			isBase[parent] = true
+		}
 	}
 	for id, e := range x.entries {
 		if e.pins == 0 && !isBase[id] && e.used.Before(before) && (oldest == nil || e.used.Before(oldest.used)) {
@@ -46,7 +48,11 @@ func TestLeavesFollowRandomChanges(t *testing.T) {
 		}
 		switch choice := random.IntN(4); {
 		case choice == 0 || picked == "":
-			e := &entry{id: fmt.Sprint(i), used: now, result: result{Base: picked}}
+			shared := ""
+			if other := ids[random.IntN(len(ids))]; other != picked && random.IntN(3) == 0 {
+				shared = other
+			}
+			e := &entry{id: fmt.Sprint(i), used: now, result: result{Parents: joinParents(picked, shared)}}
 			testenv.Must(t, x.writeResult(e.id, e.result))
 			x.addEntry(e)
 		case choice == 1:

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -105,7 +106,7 @@ func (e *Engine) collectDescendants(id string, into *[]string) {
 		return
 	}
 	for child, x := range e.index.entries {
-		if x.Base == id {
+		if slices.Contains(x.listParents(), id) {
 			e.collectDescendants(child, into)
 		}
 	}

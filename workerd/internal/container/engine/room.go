@@ -13,15 +13,6 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
-// createDraft starts a step's tree. If the store copies the base, it first makes room for that.
-func (e *Engine) createDraft(ctx context.Context, s Step) (container.Draft, error) {
-	if store, ok := e.store.(container.CopyingStore); ok && e.makesRoom {
-		done := e.makeRoom(ctx, store.MeasureCreate(s.Base))
-		defer done()
-	}
-	return e.store.Create(s.ID, s.Base)
-}
-
 // OpenCache is container.Store.Cache. If the store copies the cache, it first makes room for that.
 func (e *Engine) OpenCache(ctx context.Context, scope, name string, owner spec.User) (container.CacheDraft, error) {
 	if store, ok := e.store.(container.CopyingStore); ok && e.makesRoom {

@@ -226,6 +226,31 @@ func (r *Root) Node(name string, kind byte, major, minor int64, a Attributes) er
 	})
 }
 
+// Rename moves an entry.
+func (r *Root) Rename(old, name string) error {
+	return r.withHostPath(old, func(oldHost string) error {
+		return r.withHostPath(name, func(host string) error { return os.Rename(oldHost, host) })
+	})
+}
+
+// IsVacant reports whether an entry could be created with a name, after its missing parents, and would inherit no
+// access control list. A broken link occupies its name.
+func (r *Root) IsVacant(name string) bool {
+	err := r.withHostPath(name, func(host string) error { return unix.Lstat(host, new(unix.Stat_t)) })
+	if !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	parentName := path.Dir(relativePath(name))
+	parent, err := r.openDir(parentName)
+	if err != nil {
+		isMissing := errors.Is(err, fs.ErrNotExist) && parentName != "."
+		return isMissing && r.IsVacant(parentName)
+	}
+	defer parent.Close()
+	_, err = unix.Getxattr(fmt.Sprintf("/proc/self/fd/%d", parent.Fd()), "system.posix_acl_default", nil)
+	return err == unix.ENODATA || err == unix.ENOTSUP
+}
+
 // RemoveAll removes an entry with everything below it.
 func (r *Root) RemoveAll(name string) error {
 	err := r.withHostPath(name, os.RemoveAll)

@@ -39,6 +39,9 @@ type buildState struct {
 	builds  map[string]string // results of nested builds, by name
 
 	lastCopy commitCopy
+
+	isNested   bool
+	laterSteps []spec.Step // those after the current one
 }
 
 // checkSecrets fails before anything runs if a secret of the spec has no value.
@@ -99,6 +102,7 @@ func nameCommand(op spec.Op, err error) error {
 // fails, buildSpec also returns the result of the step before.
 func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
 	c := &buildState{workdir: "/", shell: []string{"/usr/bin/env", "bash", "-c"}, builds: maps.Clone(builds)}
+	c.isNested = s != b.Spec
 	if c.builds == nil {
 		c.builds = map[string]string{}
 	}
@@ -118,7 +122,8 @@ func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]s
 	if err := b.useBaseImage(ctx, c, s.From); err != nil {
 		return "", withPosition(s.Base(), err)
 	}
-	for _, step := range s.Steps {
+	for i, step := range s.Steps {
+		c.laterSteps = s.Steps[i+1:]
 		if err := b.Log.WriteNote("%s", step); err != nil {
 			return "", err
 		}
@@ -129,7 +134,7 @@ func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]s
 			return c.base, withPosition(step.Place(), nameCommand(step.Op, c.image.ExplainMismatch(err)))
 		}
 	}
-	if s != b.Spec {
+	if c.isNested {
 		return c.base, nil
 	}
 	if b.OnSuccess != nil {

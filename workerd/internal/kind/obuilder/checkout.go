@@ -5,6 +5,7 @@ package obuilder
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/syncs"
@@ -20,6 +21,19 @@ type Checkout struct {
 	mu        sync.Mutex
 	manifests map[string]*manifest // by selectionID
 	bytes     int                  // of their encodings
+	second    time.Time            // the last that chooseSecondAfter has returned
+}
+
+// chooseSecondAfter returns the same second as last time if that is later than t, and otherwise a new one.
+func (c *Checkout) chooseSecondAfter(t time.Time) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := secondAfter(time.Now())
+	wasClockSetBack := c.second.After(next)
+	if !c.second.After(t) || wasClockSetBack {
+		c.second = next
+	}
+	return c.second
 }
 
 // maxManifestBytes limits the memory that a checkout's manifests keep. It is enough for about 200,000 paths.

@@ -43,21 +43,48 @@ func (c *copier) copyInto(dir, dest, source string, m *manifest) error {
 	}
 	defer to.Close()
 	parent := dest
-	isIntoDir := strings.HasSuffix(dest, "/")
-	if !isIntoDir {
+	if !strings.HasSuffix(dest, "/") {
 		parent = path.Dir(dest)
 	}
-	if err := to.MkdirAll(parent, c.attributesWithMode(0o755)); err != nil {
-		return classifyCopyError(parent, err)
+	if err := c.makeParents(to, parent); err != nil {
+		return err
 	}
 	for i, it := range m.items {
-		target := dest
-		if isIntoDir {
-			target = path.Join(dest, string(it.Name))
-		}
+		target := joinTarget(dest, it)
 		if err := c.copySource(from, m.paths[i], it, to, target); err != nil {
 			return classifyCopyError(target, err)
 		}
+	}
+	return nil
+}
+
+// joinTarget returns the path that a source gets from a copy to dest.
+func joinTarget(dest string, it item) string {
+	if strings.HasSuffix(dest, "/") {
+		return path.Join(dest, string(it.Name))
+	}
+	return dest
+}
+
+// moveInto renames a copy in the tree dir to target.
+func (c *copier) moveInto(dir, copied, target string) error {
+	to, err := inroot.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	if err := c.makeParents(to, path.Dir(target)); err != nil {
+		return err
+	}
+	if err := to.Rename(copied, target); err != nil {
+		return classifyCopyError(target, err)
+	}
+	return nil
+}
+
+func (c *copier) makeParents(to *inroot.Root, parent string) error {
+	if err := to.MkdirAll(parent, c.attributesWithMode(0o755)); err != nil {
+		return classifyCopyError(parent, err)
 	}
 	return nil
 }

@@ -5,10 +5,8 @@ package obuilder
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
-	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 )
@@ -50,52 +48,56 @@ func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, in
 		return err
 	}
 	defer done()
-	isCheckout := b.checkout != nil && op.From == ""
-	var m *manifest
-	if isCheckout {
-		m, err = b.checkout.scanOnce(ctx, op)
-	} else {
-		m, err = scanSources(source, op)
+	if b.checkout != nil && op.From == "" {
+		return b.copyFromCheckout(ctx, c, op, input)
 	}
+	m, err := scanSources(source, op)
+	if err != nil {
+		return err
+	}
+	step := b.writingStep(source, m, input.Dest, copier{user: input.User})
+	step.ID = engine.ComputeIDWithEncoded("copy", input, m.encoded)
+	step.Base = c.base
+	return b.advanceBy(ctx, c, step)
+}
+
+// copyFromCheckout makes or finds the result of a copy of a commit's files.
+func (b *build) copyFromCheckout(ctx context.Context, c *buildState, op spec.Copy, input copyInput) error {
+	m, err := b.checkout.scanOnce(ctx, op)
 	if err != nil {
 		return err
 	}
 	id := engine.ComputeIDWithEncoded("copy", input, m.encoded)
-	var second time.Time
-	if isCheckout {
-		second = c.lastCopy.chooseSecond(c.base)
-		c.lastCopy = commitCopy{result: id, second: second}
+	isShared := !b.Has(id) && b.canShareCopy(input, m)
+	files := copier{user: input.User, modTime: b.chooseSecond(ctx, c, isShared), isFrozen: true}
+	step := b.writingStep(b.checkout.Dir, m, input.Dest, files)
+	if isShared {
+		step = b.sharingStep(m, input.Dest, files)
 	}
-	return b.advanceBy(ctx, c, engine.Step{
-		ID:             id,
-		Base:           c.base,
+	step.ID = id
+	step.Base = c.base
+	step.FileTime = files.modTime
+	if err := b.advanceBy(ctx, c, step); err != nil {
+		return err
+	}
+	b.recordCommitCopy(c, files.modTime)
+	return nil
+}
+
+// writingStep returns a step, without its id and base, that copies a manifest's items from the directory source to dest.
+func (b *build) writingStep(source string, m *manifest, dest string, files copier) engine.Step {
+	return engine.Step{
 		BorrowsContext: true,
 		Writes:         m.size,
 		Produce: func(ctx context.Context, w engine.Work) error {
-			files := copier{ctx: ctx, user: input.User, modTime: second, isFrozen: isCheckout}
-			if err := files.copyInto(w.Dir, input.Dest, source, m); err != nil {
+			files.ctx = ctx
+			if err := files.copyInto(w.Dir, dest, source, m); err != nil {
 				return err
 			}
-			// The files of the next step must be newer, although the kernel dates them by a clock that lags.
-			const clockTick = 10 * time.Millisecond
-			return retry.Sleep(ctx, min(time.Until(second.Add(clockTick)), time.Second+clockTick))
+			b.CountOwnCopy()
+			return waitUntilPast(ctx, files.modTime)
 		},
-	})
-}
-
-// commitCopy is a copy of a commit's files. They all get one time, since the order in which git wrote them
-// would make make regenerate committed files.
-type commitCopy struct {
-	result string
-	second time.Time
-}
-
-// chooseSecond returns the time for the next copy: a new whole second, unless that copy directly follows this one.
-func (last commitCopy) chooseSecond(base string) time.Time {
-	if last.result == base {
-		return last.second
 	}
-	return time.Now().Truncate(time.Second).Add(time.Second)
 }
 
 // openCopySource opens the directory that a copy reads.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -45,6 +46,10 @@ type fixture struct {
 	sandbox *runc.Sandbox
 	mirror  fetch.Mirror
 	metrics *prometheus.Registry
+
+	// These change what open opens. Both may be nil.
+	configureSandbox func(*runc.Config)
+	wrapStore        func(*overlay.Store) container.Store
 }
 
 var stores = map[string]func(root string) (container.Store, error){
@@ -80,7 +85,11 @@ func (b *fixture) open(kind string) {
 	// The tests with overlayfs have the protections of --isolate, and those with copies do not.
 	isolate := kind == "overlay" && overlay.ProbeRemap(b.root) == nil
 	protections := runc.Protections{UserNamespace: isolate, Seccomp: isolate}
-	if b.sandbox, err = runc.Open(b.Context(), runc.Config{Dir: filepath.Join(b.root, "sandbox"), Protections: protections}); err != nil {
+	config := runc.Config{Dir: filepath.Join(b.root, "sandbox"), Protections: protections}
+	if b.configureSandbox != nil {
+		b.configureSandbox(&config)
+	}
+	if b.sandbox, err = runc.Open(b.Context(), config); err != nil {
 		b.Fatal(err)
 	}
 	if b.store, err = stores[kind](filepath.Join(b.root, "store")); err != nil {
@@ -88,6 +97,9 @@ func (b *fixture) open(kind string) {
 	}
 	if layers, ok := b.store.(*overlay.Store); ok {
 		b.sandbox.UseRemapper(layers)
+		if b.wrapStore != nil {
+			b.store = b.wrapStore(layers)
+		}
 	}
 	b.metrics = prometheus.NewRegistry()
 	b.Engine, err = engine.Open(engine.Config{Dir: b.root, Store: b.store, Sandbox: b.sandbox,
@@ -105,6 +117,13 @@ func (b *fixture) close() {
 	b.checkNothingLeft()
 }
 
+// reopen restarts a fixture that has the store overlay.
+func (b *fixture) reopen() {
+	b.Helper()
+	b.close()
+	b.open("overlay")
+}
+
 // checkNothingLeft checks that no draft, mount or container is left.
 func (b *fixture) checkNothingLeft() {
 	b.Helper()
@@ -120,16 +139,19 @@ func (b *fixture) checkNothingLeft() {
 	}
 }
 
-// metricValue reads a metric.
-func (b *fixture) metricValue(name string) int {
+// metricValue reads a metric. If it has a label, the label's value is needed too.
+func (b *fixture) metricValue(name string, label ...string) int {
 	b.Helper()
 	families, err := b.metrics.Gather()
 	if err != nil {
 		b.Fatal(err)
 	}
 	for _, f := range families {
-		if f.GetName() == "weir_worker_obuilder_"+name {
-			return int(f.GetMetric()[0].GetCounter().GetValue())
+		for _, m := range f.GetMetric() {
+			hasLabel := len(m.GetLabel()) == 0 || slices.Contains(label, m.GetLabel()[0].GetValue())
+			if f.GetName() == "weir_worker_obuilder_"+name && hasLabel {
+				return int(m.GetCounter().GetValue())
+			}
 		}
 	}
 	b.Fatalf("no metric %s", name)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerdiff"
 )
 
@@ -80,7 +81,7 @@ const tooLongPath = "(a very long path)"
 func (v *CacheVersion) findChange(d CacheDraft) (layerdiff.Difference, error) {
 	if len(v.Layers) == 0 {
 		// An empty first version records the root's mode, but must displace no other draft.
-		if isEmpty, err := isEmptyDir(d.Dir); err != nil || isEmpty {
+		if isEmpty, err := osfile.IsEmptyDir(d.Dir); err != nil || isEmpty {
 			return layerdiff.Difference{Change: layerdiff.Touched}, err
 		}
 	}
@@ -89,11 +90,6 @@ func (v *CacheVersion) findChange(d CacheDraft) (layerdiff.Difference, error) {
 		return layerdiff.Difference{Change: layerdiff.Rewritten, Path: tooLongPath}, nil
 	}
 	return diff, err
-}
-
-func isEmptyDir(dir string) (bool, error) {
-	names, err := listNames(dir)
-	return len(names) == 0, err
 }
 
 // publishAdditions adds a draft's new paths to the newest version, unless one of them differs there.

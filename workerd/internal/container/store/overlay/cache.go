@@ -32,6 +32,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (container.CacheDraft
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
 	}
+	s.cacheWrites.add(d.upper)
 	return d, nil
 }
 
@@ -50,6 +51,7 @@ func (d *cacheDraft) Dir() string {
 }
 
 func (d *cacheDraft) Commit() error {
+	d.store.cacheWrites.check(d.upper) // The commit may move the files away.
 	if err := d.unmount(); err != nil {
 		return errors.Join(fmt.Errorf("keep cache %s: %w", d.name, err), d.Discard())
 	}
@@ -59,4 +61,7 @@ func (d *cacheDraft) Commit() error {
 
 func (d *cacheDraft) Conflict() string { return d.version.Conflict() }
 
-func (d *cacheDraft) Discard() error { return errors.Join(d.cleanUp(), d.version.Release()) }
+func (d *cacheDraft) Discard() error {
+	d.store.cacheWrites.remove(d.upper)
+	return errors.Join(d.cleanUp(), d.version.Release())
+}

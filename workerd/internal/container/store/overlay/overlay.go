@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/sys/mountinfo"
-	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerstore"
 )
@@ -23,14 +22,20 @@ import (
 const MaxLayers = 500
 
 // Store is an open store. Each tree is a directory that holds the tree's layer in the subdirectory
-// "fs", and the id of its base in the file "base".
+// "fs", and the id of its base in the file "base". A space and the id of a shared tree may follow.
 type Store struct {
 	*layerstore.Store
 	mountFunc mountFunc // the way to mount that works here
 	drafts    sync.Map  // the writable mounts, as *mount, by their mount points
+
+	hasRedirects bool // the mounts can rename a directory of a lower layer
+	cacheWrites  cacheWrites
 }
 
-var _ container.Store = (*Store)(nil)
+var (
+	_ container.Store        = (*Store)(nil)
+	_ container.SharingStore = (*Store)(nil)
+)
 
 // Open opens the store in the directory root, and creates it if it is missing. It fails if
 // overlayfs does not work there.
@@ -48,7 +53,7 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 	var why error // keep the first method's error, which is the most informative
 	for _, c := range calls {
 		s := &Store{Store: d, mountFunc: c}
-		if err := s.probeMount(func(string) error { return nil }); err == nil {
+		if err := s.probeMount(s.probeRedirects); err == nil {
 			return s, nil
 		} else if why == nil {
 			why = err
@@ -58,6 +63,9 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 		"or a directory on ext4, xfs or btrfs", root, why), d.Close())
 }
 
+// probeDir is a directory in the lower layer of a test mount.
+const probeDir = "probe"
+
 // probeMount makes a test mount, and calls use with its path.
 func (s *Store) probeMount(use func(merged string) error) error {
 	m, err := s.prepareMount()
@@ -65,7 +73,7 @@ func (s *Store) probeMount(use func(merged string) error) error {
 		return err
 	}
 	lower := filepath.Join(m.dir, "lower")
-	if err := errors.Join(os.Mkdir(lower, 0o700), m.mountLayers([]string{lower}, true)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(lower, probeDir), 0o700), m.mountLayers([]string{lower}, true)); err != nil {
 		return errors.Join(err, m.cleanUp())
 	}
 	return errors.Join(use(m.merged), m.cleanUp())
@@ -73,17 +81,21 @@ func (s *Store) probeMount(use func(merged string) error) error {
 
 // Create implements container.Store.
 func (s *Store) Create(id, base string) (container.Draft, error) {
+	return s.createDraft(id, parents{base: base})
+}
+
+func (s *Store) createDraft(id string, p parents) (container.Draft, error) {
 	m, err := s.prepareMount()
 	if err != nil {
 		return nil, fmt.Errorf("create tree: %w", err)
 	}
-	d := &draft{id: id, base: base, mount: m}
-	if base == "" {
+	d := &draft{id: id, parents: p, mount: m}
+	if p.base == "" {
 		return d, nil
 	}
-	layers, err := s.layerDirs(base)
+	below, err := s.readStack(p)
 	if err == nil {
-		err = m.mountLayers(layers, true)
+		err = m.mountStack(below, true)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
@@ -91,36 +103,16 @@ func (s *Store) Create(id, base string) (container.Draft, error) {
 	return d, nil
 }
 
-// layerDirs returns the directories that make up a tree, the uppermost first.
-func (s *Store) layerDirs(id string) ([]string, error) {
-	var all []string
-	for id != "" {
-		base, err := os.ReadFile(filepath.Join(s.Tree(id), "base"))
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("a stored image or result has been deleted, so restart the worker: %w", err)
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, filepath.Join(s.Tree(id), "fs"))
-		if len(all) > MaxLayers {
-			return nil, jobfault.Failed("the build has more than %d steps, the maximum for overlayfs: "+
-				"merge some steps, or copy the result of a nested build", MaxLayers)
-		}
-		id = string(base)
-	}
-	return all, nil
-}
-
 // draft is a tree that is being made.
 type draft struct {
-	id, base string
+	id      string
+	parents parents
 	*mount
 }
 
 // Dir returns the merged tree, or the layer itself if there is no base.
 func (d *draft) Dir() string {
-	if d.base == "" {
+	if d.parents.base == "" {
 		return d.upper
 	}
 	return d.merged
@@ -131,7 +123,7 @@ func (d *draft) Commit() error {
 		return errors.Join(fmt.Errorf("keep tree: %w", err), d.Discard())
 	}
 	layer := filepath.Join(d.dir, "layer")
-	err := os.WriteFile(filepath.Join(layer, "base"), []byte(d.base), 0o600)
+	err := os.WriteFile(filepath.Join(layer, "base"), []byte(d.parents.String()), 0o600)
 	if err == nil {
 		err = d.store.Keep(d.id, layer)
 	}
@@ -145,18 +137,18 @@ func (d *draft) Discard() error { return d.cleanUp() }
 
 // Open implements container.Store.
 func (s *Store) Open(id string) (container.View, error) {
-	layers, err := s.layerDirs(id)
+	tree, err := s.readStack(parents{base: id})
 	if err != nil {
 		return nil, fmt.Errorf("open tree %s: %w", id, err)
 	}
-	if len(layers) == 1 {
-		return singleLayerView(layers[0]), nil
+	if len(tree.layers) == 1 {
+		return singleLayerView(tree.layers[0]), nil
 	}
 	m, err := s.prepareMount()
 	if err != nil {
 		return nil, fmt.Errorf("open tree %s: %w", id, err)
 	}
-	if err := m.mountLayers(layers, false); err != nil {
+	if err := m.mountStack(tree, false); err != nil {
 		return nil, errors.Join(fmt.Errorf("open tree %s: %w", id, err), m.cleanUp())
 	}
 	return view{m}, nil
