@@ -93,6 +93,7 @@ download-deps: basic-deps ## INSTALLS the part of test-deps with Docker, Chromiu
 	@.ci/docker
 	@.ci/browser
 	@.ci/promtool
+	@$(GO) mod download github.com/google/go-cmp
 	@for tool in buf actionlint buildx; do .ci/tool $$tool >/dev/null || exit 1; done
 
 engine-deps: ## the part of test-deps that builds an S3 server and BuildKit

@@ -18,6 +18,8 @@ type candidate struct {
 	proven bool
 	closed bool // no more lines belong to it
 
+	start, end int // as in Excerpt
+
 	file     string
 	fileLine int
 	dir      string // the directory that the build tool had entered
@@ -61,6 +63,7 @@ func (c *candidate) addLine(l Line) {
 	if len(c.lines) > 0 && c.rule.skip != nil && c.rule.skip.MatchString(l.Text) {
 		return
 	}
+	c.end = l.position
 	// Always keep the first line, which is the title.
 	if len(c.lines) == 0 || (len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text)) {
 		c.lines = append(c.lines, l)
@@ -107,6 +110,7 @@ func (c *candidate) addNextLine(f *Finder, line rawLine) {
 			c.addLine(l)
 		}
 	case c.seeks && len(c.lines) == maxLines:
+		c.end = line.position
 	default:
 		c.addLine(line.copyToLine())
 		c.closed = !c.seeks && r.chain == nil && line.number-c.anchor > maxLinesAfterAnchor
@@ -114,7 +118,7 @@ func (c *candidate) addNextLine(f *Finder, line rawLine) {
 }
 
 func (c *candidate) excerpt() Excerpt {
-	e := Excerpt{Lines: c.lines, Line: c.anchor, IsError: true, File: c.file, FileLine: c.fileLine}
+	e := Excerpt{Lines: c.lines, Line: c.anchor, IsError: true, File: c.file, FileLine: c.fileLine, start: c.start, end: c.end}
 	if c.goTest != nil {
 		e = c.goTest.excerpt()
 	}

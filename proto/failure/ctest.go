@@ -19,7 +19,7 @@ func (f *Finder) beginCTestFailure(line rawLine) *candidate {
 	if m == nil || !sanitizerRule.start.Match(m[2]) {
 		return nil
 	}
-	c := sanitizerRule.startCandidate(f, rawLine{line.number, m[2]})
+	c := sanitizerRule.startCandidate(f, rawLine{line.number, line.position, m[2]})
 	c.proven = false
 	c.ctestNumber = string(m[1])
 	return c
@@ -32,7 +32,7 @@ func (f *Finder) followCTest(line rawLine) {
 	c := f.best
 	if m := ctestOutput.FindSubmatch(line.text); m != nil {
 		if string(m[1]) == c.ctestNumber && !c.closed {
-			c.addNextLine(f, rawLine{line.number, m[2]})
+			c.addNextLine(f, rawLine{line.number, line.position, m[2]})
 		}
 	} else if m := ctestResult.FindSubmatch(line.text); m != nil && string(m[1]) == c.ctestNumber {
 		c.proven = true

@@ -145,7 +145,8 @@ func FuzzFinder(f *testing.F) {
 		f.Add(readSample(f, name+".log"))
 	}
 	f.Fuzz(func(t *testing.T, log string) {
-		if texts := findIn(log).Texts(); len(texts) > maxLines || strings.ContainsAny(strings.Join(texts, ""), "\x1b\r\n") {
+		e := findIn(log)
+		if texts := e.Texts(); len(e.Lines) > maxLines || strings.ContainsAny(strings.Join(texts, ""), "\x1b\r\n") {
 			t.Errorf("%q", texts)
 		}
 	})

@@ -9,47 +9,29 @@ package failure
 import (
 	"bytes"
 	"cmp"
-	"strings"
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/term"
 )
 
 const (
-	maxLines     = 16      // most lines in an excerpt
+	maxLines     = 16      // most lines of the log in an excerpt
 	maxWidth     = 300     // most characters in a line of an excerpt
 	maxLineBytes = 8 << 10 // bytes examined per line; enough for a go test -json event
 	lastLines    = 10      // lines shown for a log without a recognized error
 	recentLines  = 32
 )
 
-// Line is a line of a log as a terminal shows it, without colours.
-type Line struct {
-	Number int // counted from 1
-	Text   string
-}
-
-// Excerpt is the part of a log that best explains a failure.
-type Excerpt struct {
-	Lines   []Line // in order, but not always adjacent; none if the build wrote nothing
-	Line    int    // the number of the line to look at first
-	IsError bool   // an error was recognized; otherwise these are the last lines
-
-	File     string // the source file, as the tool named it; may be empty
-	FileLine int
-	dir      string // the directory that make or a similar tool had entered
-
-	goPackage, goDir string // see the fields of the same names in candidate
-}
-
 // rawLine is a log line whose text is in a buffer that is reused. Use copyToLine to keep it.
 type rawLine struct {
-	number int
-	text   []byte
+	number   int
+	position int // as in Line
+	text     []byte
 }
 
 func (l rawLine) copyToLine() Line {
-	return Line{l.number, shortenText(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])))}
+	text := term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])
+	return Line{Number: l.number, Text: shortenText(string(text)), position: l.position}
 }
 
 // shortenText cleans text, and shortens it to maxWidth characters. It does not count columns: a client must
@@ -143,7 +125,7 @@ func (f *Finder) addLine(text []byte) {
 	if bytes.IndexByte(text, 0x1b) >= 0 || bytes.IndexByte(text, '\r') >= 0 {
 		text = term.Text(text)
 	}
-	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
+	line := rawLine{f.number, f.count + 1, bytes.TrimRight(text, " \t")}
 	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) {
 		return
 	}
@@ -157,6 +139,7 @@ func (f *Finder) addLine(text []byte) {
 	}
 	slot := &f.recent[f.count%recentLines]
 	slot.number = line.number
+	slot.position = line.position
 	slot.text = append(slot.text[:0], line.text...)
 	f.count++
 }
@@ -244,19 +227,6 @@ func (f *Finder) Excerpt() Excerpt {
 		e.Line = e.Lines[len(e.Lines)-1].Number
 	}
 	return e
-}
-
-// Texts returns the lines without the indentation that all of them share.
-func (e Excerpt) Texts() []string {
-	texts := make([]string, len(e.Lines))
-	indent := maxWidth
-	for _, l := range e.Lines {
-		indent = min(indent, len(l.Text)-len(strings.TrimLeft(l.Text, " ")))
-	}
-	for i, l := range e.Lines {
-		texts[i] = l.Text[indent:]
-	}
-	return texts
 }
 
 // IsOpeningLine reports whether a line looks like those that a worker writes before the build's output.

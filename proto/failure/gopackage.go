@@ -38,6 +38,9 @@ func (f *Finder) beginPackageFailure(line rawLine) *candidate {
 			c.file, c.fileLine = findPlace(goMessage, string(before.text))
 		}
 	}
+	if i := f.count - maxLines; i >= 0 && len(c.lines) == maxLines && !goBoundary.Match(f.recent[i%recentLines].text) {
+		c.start = f.recent[i%recentLines].position // the package has printed more than fits
+	}
 	slices.Reverse(c.lines)
 	c.isBare = c.anchor == line.number
 	return c

@@ -12,6 +12,7 @@ const (
 	maxGoOutput    = 4 << 20 // bytes kept for tests that have no result yet
 	goEntryBytes   = 100     // memory overhead counted for each test and each line
 	assertionLines = 10      // lines kept of a test's output, from its first assertion
+	messageLines   = 9       // lines kept from the beginning of a long message that does not look like an assertion
 	trailingLines  = 6       // lines kept from the end of a test's output
 	maxGoFailures  = 4       // failures kept for a test and its subtests
 )
@@ -37,11 +38,14 @@ type testOutput struct {
 	assertion []Line // the lines around the first message that looks like an assertion
 	anchor    int    // the line number at which that message starts; 0: there is none yet
 	last      []Line // the latest lines that are not in assertion
+	message   []Line // the beginning of the message that goes on in assertion, or else in last
+	start     int    // the position of the first line
 	bytes     int
 }
 
 func (o *testOutput) addLine(line rawLine) {
 	kept := line.copyToLine()
+	o.start = cmp.Or(o.start, kept.position)
 	o.bytes += len(kept.Text) + goEntryBytes
 	switch {
 	case o.anchor == 0 && isAssertion(line.text):
@@ -49,7 +53,7 @@ func (o *testOutput) addLine(line rawLine) {
 		o.last = nil
 		o.anchor = line.number
 		for _, l := range o.assertion {
-			if goMessage.MatchString(l.Text) {
+			if isGoMessage(l) {
 				o.anchor = l.Number
 			}
 		}
@@ -58,10 +62,47 @@ func (o *testOutput) addLine(line rawLine) {
 	default:
 		o.last = append(o.last, kept)
 		if len(o.last) > trailingLines {
-			o.bytes -= len(o.last[0].Text) + goEntryBytes
+			o.retireLine(o.last[0])
 			o.last = slices.Delete(o.last, 0, 1)
 		}
 	}
+}
+
+// retireLine takes a line that no longer fits into last. It keeps the line if that is near the
+// beginning of a message, which says where and why the test has failed.
+func (o *testOutput) retireLine(l Line) {
+	switch {
+	case o.anchor == 0 && isGoMessage(l):
+		for _, old := range o.message {
+			o.bytes -= len(old.Text) + goEntryBytes
+		}
+		o.message = append(o.message[:0], l)
+	case o.anchor == 0 && len(o.message) > 0 && len(o.message) < messageLines:
+		o.message = append(o.message, l)
+	default:
+		o.bytes -= len(l.Text) + goEntryBytes
+	}
+}
+
+// longMessage returns the beginning of the message that holds the assertion or, without one, of the last
+// message. It returns nil if that message begins in assertion or last.
+func (o *testOutput) longMessage() []Line {
+	following := o.last
+	if o.anchor != 0 {
+		following = o.assertion
+	}
+	beginsLater := slices.ContainsFunc(following, func(l Line) bool {
+		return isGoMessage(l) && (o.anchor == 0 || l.Number <= o.anchor)
+	})
+	if beginsLater {
+		return nil
+	}
+	return o.message
+}
+
+// isGoMessage reports whether a line is the first of a message from t.Error or t.Log.
+func isGoMessage(l Line) bool {
+	return strings.Contains(l.Text, ".go:") && goMessage.MatchString(l.Text)
 }
 
 // goTests reads the output of go test -v, which prints a test's messages long before the test's
@@ -169,10 +210,12 @@ type goFailure struct {
 	outputs []*testOutput
 	current *testOutput // receives the indented lines, which follow the result when -v is off
 	panic   []Line
+	end     int // the position of the failure's last line
 }
 
 func (f *goFailure) addTest(result rawLine, output *testOutput) {
 	f.current = nil
+	f.end = result.position
 	if len(f.results) < maxGoFailures {
 		f.results = append(f.results, result.copyToLine())
 		f.outputs = append(f.outputs, output)
@@ -193,6 +236,7 @@ func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 			return false
 		}
 		f.panic = append(f.panic, line.copyToLine())
+		f.end = line.position
 	case !hasAnyPrefix(line.text, " ", "\t") && !f.inSummary && !f.isExampleOutput(line.text):
 		return false
 	case isResult && failed:
@@ -201,6 +245,7 @@ func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 		f.current = nil
 	case f.current != nil:
 		f.current.addLine(line)
+		f.end = line.position
 	}
 	return true
 }
@@ -211,34 +256,62 @@ func (f *goFailure) isExampleOutput(text []byte) bool {
 	return strings.HasPrefix(f.name, "Example") && !hasAnyPrefix(text, "FAIL", "=== ", "--- ") && !IsWorkersLine(text)
 }
 
-// excerpt returns at most maxLines lines around the line to look at first. That is the first assertion, or else
-// the panic, or else the test's last message, or else its result.
+// excerpt returns at most maxLines lines: those that name the failed tests, and those around the line to look
+// at first.
 func (f *goFailure) excerpt() Excerpt {
-	e := Excerpt{IsError: true, Lines: slices.Concat(f.results, f.panic)}
-	lastMessage := 0
+	e := Excerpt{IsError: true, Line: f.findAnchor(), end: f.end}
+	titles := slices.Clone(f.results)
+	body := slices.Clone(f.panic)
+	var heading Line // the first line of the first long message
 	for _, o := range f.outputs {
-		lines := slices.Concat(o.assertion, o.last)
-		e.Lines = append(e.Lines, lines...)
-		e.Line = cmp.Or(e.Line, o.anchor)
-		for _, l := range lines {
-			if goMessage.MatchString(l.Text) {
-				lastMessage = l.Number
-			}
+		message := o.longMessage()
+		if len(message) > 0 && heading.Number == 0 && (o.anchor == e.Line || e.Line == f.results[0].Number) {
+			heading = message[0]
+			titles = append(titles, heading)
+			message = message[1:]
+		}
+		body = slices.Concat(body, message, o.assertion, o.last)
+		if o.start != 0 && (e.start == 0 || o.start < e.start) {
+			e.start = o.start
 		}
 	}
-	if len(f.panic) > 0 {
-		e.Line = cmp.Or(e.Line, f.panic[0].Number)
+	byNumber := func(a, b Line) int { return a.Number - b.Number }
+	slices.SortFunc(body, byNumber)
+	at := slices.IndexFunc(body, func(l Line) bool { return l.Number == e.Line })
+	if at >= 0 {
+		e.File, e.FileLine = findPlace(goMessage, body[at].Text)
 	}
-	e.Line = cmp.Or(e.Line, lastMessage, f.results[0].Number)
-	slices.SortFunc(e.Lines, func(a, b Line) int { return a.Number - b.Number })
-	at := slices.IndexFunc(e.Lines, func(l Line) bool { return l.Number == e.Line })
-	e.File, e.FileLine = findPlace(goMessage, e.Lines[at].Text)
 	for _, l := range f.panic {
 		if e.File == "" {
 			e.File, e.FileLine = findPlace(goTestFrame, l.Text)
 		}
 	}
-	from := max(min(at-3, len(e.Lines)-maxLines), 0)
-	e.Lines = e.Lines[from:min(from+maxLines, len(e.Lines))]
+	if e.File == "" {
+		e.File, e.FileLine = findPlace(goMessage, heading.Text)
+	}
+	room := maxLines - len(titles)
+	from := max(min(at-3, len(body)-room), 0)
+	e.Lines = slices.Concat(titles, body[from:min(from+room, len(body))])
+	slices.SortFunc(e.Lines, byNumber)
 	return e
+}
+
+// findAnchor returns the number of the line to look at first. That is the first assertion, or else
+// the panic, or else the test's last message, or else its result.
+func (f *goFailure) findAnchor() int {
+	lastMessage := 0
+	for _, o := range f.outputs {
+		if o.anchor != 0 {
+			return o.anchor
+		}
+		for _, l := range o.last {
+			if isGoMessage(l) {
+				lastMessage = l.Number
+			}
+		}
+	}
+	if len(f.panic) > 0 {
+		return f.panic[0].Number
+	}
+	return cmp.Or(lastMessage, f.results[0].Number)
 }

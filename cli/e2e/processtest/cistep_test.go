@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const (
@@ -95,4 +97,19 @@ func testFailureAdvice(w *world, ci string) {
 			w.t.Errorf("-o %s has the first error %+v", format, first)
 		}
 	}
+}
+
+// testLongDiff checks that CI's annotation and weir job show name the failed test, and mark the lines that they
+// leave out of its diff.
+func testLongDiff(w *world, ci string) {
+	log := testenv.FailWithLongDiff(w.t, "-v")
+	outputs := filepath.Join(w.t.TempDir(), "outputs")
+	submit := exec.Command("env", "GITHUB_ACTIONS=true", "GITHUB_OUTPUT="+outputs, w.program, "submit", "--ci", "auto",
+		"--", "sh", "-c", `printf %s "$1"; exit 1`, "sh", log)
+	a := w.launch(submit, ci).wait()
+	w.checkAnswer(a, 1, "%0A[lines left out]%0A", "%0A    --- FAIL: TestPrices/in_euros")
+	text, err := os.ReadFile(outputs)
+	w.Must(err)
+	job := strings.TrimSpace(strings.TrimPrefix(string(text), "job="))
+	w.checkAnswer(w.weir(ci, "job", "show", job), 0, "\n  [lines left out]\n", "\n      --- FAIL: TestPrices/in_euros")
 }

@@ -27,6 +27,7 @@ func TestFileCommands(t *testing.T) {
 	for name, test := range map[string]func(*world, string){
 		"artifacts": testArtifactCommands, "run": testRunCommand, "caches": testCacheCommands, "retries": testRepeatedUploads,
 		"matrix": testMatrixEntries, "failures": testFailureAdvice, "secret in a report": testSecretInReport,
+		"a long diff": testLongDiff,
 	} {
 		t.Run(name, func(t *testing.T) { test(all.forSubtest(t), ci) })
 	}

@@ -23,15 +23,6 @@ type failureData struct {
 	Searching bool
 }
 
-// Rows returns the lines to show.
-func (d *failureData) Rows() []failure.Line {
-	rows := make([]failure.Line, len(d.Lines))
-	for i, text := range d.Texts() {
-		rows[i] = failure.Line{Number: d.Lines[i].Number, Text: text}
-	}
-	return rows
-}
-
 // findFailure returns the first error in the log of a failed attempt, or nil. It does not report an
 // unreadable log, because the page's log section does that.
 func (s *Server) findFailure(ctx context.Context, v *viewer, j *pb.Job, a *pb.Attempt) *failureData {
