@@ -110,12 +110,18 @@ func (w *world) startBrowser(program string) {
 	}()
 }
 
+// ownAddress as a BaseURL makes serve use the address that it listens on, which the browser can reach.
+const ownAddress = "own address"
+
 // serve serves the pages until the test ends, and returns their address and the sign-in link.
 func (w *world) serve(o web.Options) (at, link string) {
 	w.t.Helper()
-	s, err := web.New(o)
-	w.must(err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
+	w.must(err)
+	if o.BaseURL == ownAddress {
+		o.BaseURL = "http://" + l.Addr().String()
+	}
+	s, err := web.New(o)
 	w.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

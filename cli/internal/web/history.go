@@ -25,7 +25,8 @@ type history struct {
 	Bars      []historyBar
 	Top, Half string // labels for the top and the middle of the scale
 	Succeeded int
-	Median    string // median duration of the successful builds; empty if there are none
+	Median    string // median duration of the successful builds; empty if there are none, or if the names differ
+	name      string // the name of the newest build
 }
 
 type historyBar struct {
@@ -45,8 +46,12 @@ func (s *Server) readJobHistory(ctx context.Context, v *viewer, j *pb.Job) *hist
 	}
 	q.Client = j.Client
 	h := s.readHistory(ctx, v, q, j.Id)
-	if h != nil {
-		h.List = s.root + q.path()
+	if h == nil {
+		return nil
+	}
+	h.List = s.root + q.path()
+	if h.name != j.About.GetName() {
+		h.Median = ""
 	}
 	return h
 }
@@ -89,7 +94,7 @@ func (s *Server) readHistory(ctx context.Context, v *viewer, q jobsQuery, curren
 
 // newHistory makes the chart of finished jobs, which are given newest first.
 func newHistory(root string, jobs []*pb.Job, current uint64) *history {
-	h := &history{}
+	h := &history{name: jobs[0].About.GetName()}
 	var longest time.Duration
 	var successes []time.Duration
 	for _, j := range jobs {
@@ -103,7 +108,8 @@ func newHistory(root string, jobs []*pb.Job, current uint64) *history {
 	h.Half = formatTick(top / 2)
 	h.Succeeded = len(successes)
 	slices.Sort(successes)
-	if len(successes) > 0 {
+	hasOtherName := func(j *pb.Job) bool { return j.About.GetName() != h.name }
+	if len(successes) > 0 && !slices.ContainsFunc(jobs, hasOtherName) {
 		h.Median = ui.Short(successes[len(successes)/2])
 	}
 	for _, j := range slices.Backward(jobs) {

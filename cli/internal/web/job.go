@@ -31,10 +31,8 @@ type jobData struct {
 	Source  source
 	Output  outputData
 	Preview *artifactList // may be nil although the job has artifacts
-	Why     string        // why the job is waiting
-	Ahead   uint64        // how many jobs are ahead of it in the queue
-	Details []string      // more lines about Why
-	Usual   string        // typical duration of jobs with the same cache hint
+	Wait    *waitData     // nil unless the job is waiting
+	Usual   string        // typical duration of jobs with the same name and cache hint
 	Chosen  *pb.Attempt   // the attempt whose log is shown; nil if the job has none
 	Latest  bool          // Chosen is the last attempt
 	Log     *logData
@@ -122,15 +120,8 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		}
 		return queryOrStale(r.Context(), v.connection, "settings of pool "+j.Pool, query)
 	})
-	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
-	if waits && v.leaderless.Load() {
-		d.Why = "the cluster has no leader, and starts no jobs until it has one"
-	} else if waits && v.JobsOnly {
-		d.Why = "no worker has started it yet"
-	} else if waits {
-		if err := d.explainWait(r.Context(), v.connection); err != nil {
-			return nil, err
-		}
+	if d.Wait, err = explainWait(r.Context(), v, j); err != nil {
+		return nil, err
 	}
 	if d.Usual, err = typicalDuration(r.Context(), v.connection, j); err != nil {
 		return nil, err
@@ -174,16 +165,6 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		FullWindow: true,
 		Data:       d,
 	}, nil
-}
-
-func (d *jobData) explainWait(ctx context.Context, a *connection) error {
-	r, err := cachedQuery(ctx, a, fmt.Sprint("explain ", d.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
-		return cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: d.Id})
-	})
-	d.Why = r.GetWhy()
-	d.Ahead = r.GetAhead()
-	d.Details = r.GetDetails()
-	return err
 }
 
 // selectedAttempt returns the attempt that the URL names, or else the last one.
@@ -256,16 +237,17 @@ func sourceOf(g *pb.GitContext) source {
 // typicalSampleSize is how many builds with the same cache hint typicalDuration considers.
 const typicalSampleSize = 20
 
-// typicalDuration returns the median duration of recent successful builds with the job's client and cache hint, or
-// "" if there are too few.
+// typicalDuration returns the median duration of recent successful builds with the job's client, name and cache
+// hint, or "" if there are too few. A job without a name is compared only with others without one.
 func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, error) {
 	if j.CacheHint == "" {
 		return "", nil
 	}
-	list, err := queryOrStale(ctx, a, fmt.Sprintf("hint %q %q %q", j.Pool, j.Client, j.CacheHint),
+	name := j.About.GetName()
+	list, err := queryOrStale(ctx, a, fmt.Sprintf("hint %q %q %q %q", j.Pool, j.Client, j.CacheHint, name),
 		func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 			return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
-				Pool: j.Pool, Client: j.Client, CacheHint: j.CacheHint,
+				Pool: j.Pool, Client: j.Client, CacheHint: j.CacheHint, Name: name,
 				Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
 			})
 		})
@@ -274,7 +256,8 @@ func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, err
 	}
 	var took []int64
 	for _, other := range list.Jobs {
-		if last := lastAttempt(other); last.GetEndedMs() > 0 && other.Id != j.Id {
+		isComparable := other.Id != j.Id && other.About.GetName() == name
+		if last := lastAttempt(other); last.GetEndedMs() > 0 && isComparable {
 			took = append(took, last.EndedMs-last.StartedMs)
 		}
 	}

@@ -28,7 +28,7 @@ import (
 func TestJobPage(t *testing.T) {
 	w := startCluster(t, 1)
 	w.NewPool("idle", &pb.PoolConfig{}) // this pool has no worker, so its jobs' repositories are never fetched
-	w.startSolver()
+	w.startPool("solver", solver{})
 	ci := w.NewClient("ci")
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
 	v := w.newVisitor(at)
@@ -104,15 +104,15 @@ func (solver) Run(_ context.Context, t executor.Task, out io.Writer) (*pb.Outcom
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: t.Spec.GetCommand().Argv[1]}, err
 }
 
-// startSolver makes the pool "solver", with a worker.
-func (w *world) startSolver() {
+// startPool makes a pool, with a worker that gives its commands to run.
+func (w *world) startPool(name string, run executor.Executor) {
 	cfg := workerd.Default()
-	cfg.Connect = w.NewPool("solver", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}).Reveal()
-	cfg.Name, cfg.Pool, cfg.JobUser, cfg.StateDir = "w2", "solver", "nobody", filepath.Join(w.t.TempDir(), "w2")
+	cfg.Connect = w.NewPool(name, &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}).Reveal()
+	cfg.Name, cfg.Pool, cfg.JobUser, cfg.StateDir = "w2", name, "nobody", filepath.Join(w.t.TempDir(), "w2")
 	cfg.MetricsListen = ""
 	w.must(cfg.Complete())
 	daemon, err := workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
-		return map[string]executor.Executor{"command": solver{}}, nil
+		return map[string]executor.Executor{"command": run}, nil
 	}, hclog.NewNullLogger())
 	w.must(err)
 	ended := make(chan error, 1)

@@ -35,6 +35,7 @@ type logData struct {
 	LastAt   int64 // when the last byte was written, in Unix milliseconds
 	Total    int   // number of lines in the log
 	Bytes    int64
+	From     int // the first line shown, if the request has chosen it; otherwise 0
 	Before   int // the last line before those shown
 	After    int // the first line after them; 0 if there is none
 	Indexed  bool
@@ -120,6 +121,7 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 	from := max(state.Lines-pageLines+1, 1)
 	if n, err := strconv.Atoi(r.FormValue("from")); err == nil {
 		from = min(max(n, 1), max(state.Lines, 1))
+		d.From = from
 	} else if d.Query != "" {
 		found, more, err := log.Find(r.Context(), d.Query)
 		if err != nil {
@@ -128,6 +130,7 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		d.Found = foundText(len(found), more)
 		if len(found) > 0 {
 			from = max(found[0]-3, 1)
+			d.From = from
 		}
 	} else if errorLine > 0 {
 		from = min(from, max(errorLine-pageLines/4, 1))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 )
 
@@ -42,4 +43,37 @@ func testFailure(w *world, ci capability.Capability) {
 	w.waitUntilTrue(`scrollY === 0 && getComputedStyle(document.getElementById("head")).overflowY === "visible"`)
 	w.click("#failure a")
 	w.waitUntilTrue(`document.querySelector("#L4.chosen")`)
+}
+
+// testLongDiff checks that the first error of a real go test names the test, and marks the lines that it leaves out.
+func testLongDiff(w *world, ci capability.Capability) {
+	id := w.submit(ci, scriptedJob(testenv.FailWithLongDiff(w.t, "-v")+"fail\n"))
+	w.waitForCompleteLog(id)
+	w.open(fmt.Sprint("/job/", id))
+	w.waitForValue(`document.querySelector("#failure mark")?.textContent`, "cart_test.go:24: prices mismatch")
+	w.waitForValue(`document.querySelector("#failure pre").textContent`, "\n[lines left out]\n")
+	w.waitForValue(`document.querySelector("#failure pre").textContent`, "--- FAIL: TestPrices/in_euros")
+}
+
+// testSearchAgain checks that repeating a search finds the lines that have arrived since, and goes on from the
+// current match.
+func testSearchAgain(w *world, ci capability.Capability) {
+	w.open(fmt.Sprint("/job/", w.submit(ci, scriptedJob("hold first\nneedle\nhold second\nneedle\nneedle\nhold third\n"))))
+	search := func(want string) {
+		w.t.Helper()
+		eval[bool](w, `document.getElementById("q").value = "needle", document.getElementById("search").requestSubmit(), true`)
+		w.waitForValue(`document.getElementById("found").textContent + " " + document.querySelector(".chosen")?.id`, want)
+	}
+	w.waitForValue(logText, "hold first")
+	search("no matches")
+	w.builds.Release("first")
+	w.waitForValue(logText, "hold second")
+	search("1 line L3")
+	w.builds.Release("second")
+	w.waitForValue(logText, "hold third")
+	search("2 of 3 lines L5")
+	w.builds.Release("third")
+	w.waitForValue(logText, "Job succeeded")
+	search("3 of 3 lines L6")
+	search("1 of 3 lines L3")
 }

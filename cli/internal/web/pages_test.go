@@ -37,7 +37,16 @@ func TestPages(t *testing.T) {
 			spec.CacheHint = hostileName
 			testEscaping(w, w.submit(ci, spec))
 		}},
-		{"changes", func(w *world) { testChanges(w, w.submit(ci, clustertest.Job("hold", "change"))) }},
+		{"changes", func(w *world) { testChanges(w, w.submit(ci, unrunnableJob(""))) }},
+		{"a long diff", func(w *world) { testLongDiff(w, ci) }},
+		{"searching again", func(w *world) { testSearchAgain(w, ci) }},
+		{"advice while waiting", func(w *world) { testWaitAdvice(w, ci) }},
+		{"the usual duration", func(w *world) { testUsualDuration(w, ci) }},
+		{"running a deployment again", func(w *world) { testRerunAsksFirst(w, ci) }},
+		{"the notice of a cancellation", func(w *world) { testCancelNotice(w, ci) }},
+		{"a public job between attempts", func(w *world) { testPublicRetry(w, ci) }},
+		{"sign-ins", func(w *world) { testSignIns(w, ci) }},
+		{"many local sites", testManyLocalSites},
 		{"everybody can use them", func(w *world) {
 			testAccessibility(w, w.submit(ci, clustertest.Job("say", "\x1b[31mred\x1b[42m on green\n")))
 		}},

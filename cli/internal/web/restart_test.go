@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/cli/internal/web/signins"
@@ -28,7 +29,6 @@ func testRestart(w *world, read capability.Capability) {
 	revoked, id := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	stays, leaves, loses := w.signIn(at, read), w.signIn(at, read), w.signIn(at, revoked)
 	var cookie string
-	_, _, text := leaves.request("/jobs", nil)
 	for _, c := range leaves.http.Jar.Cookies(&url.URL{Scheme: "http", Host: "ci.example.org", Path: "/"}) {
 		cookie = c.String()
 	}
@@ -46,7 +46,12 @@ func testRestart(w *world, read capability.Capability) {
 	if code := withCopy(); code != http.StatusOK {
 		w.t.Fatalf("a copy of the cookie: %d", code)
 	}
-	leaves.request("/sign-out", url.Values{"csrf": {csrf.FindStringSubmatch(text)[1]}})
+	cookie = "weir-session=" + strings.SplitN(cookie, "=", 2)[1]
+	leaves.request("/sign-out", url.Values{}, func(r *http.Request) { r.Header.Set("Origin", "http://ci.example.org:8080") })
+	if code := withCopy(); code != http.StatusOK {
+		w.t.Fatalf("a cookie with the name of 0.12.0, after another site has asked to sign out: %d", code)
+	}
+	leaves.request("/sign-out", url.Values{})
 	_, err := w.admin.Admin().RevokeCapability(w.Context(), &pb.RevokeCapabilityRequest{Id: id})
 	w.must(err)
 

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,7 +25,8 @@ import (
 // web itself. That cookie holds only the token's hash.
 
 const (
-	cookieName          = "weir-session"
+	cookiePrefix        = "weir-session"
+	maxLocalCookies     = 10
 	cookieRenewInterval = 10 * time.Minute
 	connIdleTimeout     = 5 * time.Minute
 	maxFlashes          = 1000
@@ -80,13 +82,29 @@ func (ss *sessionStore) dialCluster(c capability.Capability) (*connection, error
 	return newConnection(cl, c.Token()), nil
 }
 
+// cookieName returns the name of this site's cookie. A browser sends a host's cookies to all of its ports, so
+// each site needs a name of its own.
+func (ss *sessionStore) cookieName() string { return cookiePrefix + "-" + ss.options.SignIns.ID() }
+
+// sessionCookies returns the request's cookies from any weir site on this host.
+func sessionCookies(r *http.Request) []*http.Cookie {
+	return slices.DeleteFunc(r.Cookies(), func(c *http.Cookie) bool { return !strings.HasPrefix(c.Name, cookiePrefix) })
+}
+
+// openSignIns returns this site's valid sign-ins in a request. The session key decides which those are, not
+// the name, so that the cookies of 0.12.0 stay valid.
+func (ss *sessionStore) openSignIns(r *http.Request) (found []signins.SignIn) {
+	for _, c := range sessionCookies(r) {
+		if s, ok := ss.options.SignIns.Open(c.Value, time.Now()); ok {
+			found = append(found, s)
+		}
+	}
+	return found
+}
+
 // sessionViewer returns the viewer whom the request's cookie has signed in, or nil.
 func (ss *sessionStore) sessionViewer(r *http.Request) *viewer {
-	for _, c := range r.CookiesNamed(cookieName) { // a site at a shorter path may have a cookie of the same name
-		s, ok := ss.options.SignIns.Open(c.Value, time.Now())
-		if !ok {
-			continue
-		}
+	for _, s := range ss.openSignIns(r) {
 		a := ss.base
 		// Unless this is the local user's cookie, Secret is the viewer's own token.
 		if ss.options.BaseURL != "" || s.Secret != ss.base.token.Hash() {
@@ -179,14 +197,28 @@ func (ss *sessionStore) releaseConn(a *connection) {
 	}
 }
 
-// startSession sets the cookie of a new sign-in. The capability of weir web itself stays out of cookies.
-func (ss *sessionStore) startSession(w http.ResponseWriter, a *connection) {
+// startSession ends the browser's earlier sign-in, and sets the cookie of a new one. The capability of weir web
+// itself stays out of cookies.
+func (ss *sessionStore) startSession(w http.ResponseWriter, r *http.Request, a *connection) {
+	ss.endSession(w, r)
 	h := a.holder()
 	s := signins.SignIn{ID: rand.Text(), Secret: a.token.Reveal(), Kind: h.kind, Name: ui.Clip(h.name, 100)}
 	if a == ss.base {
 		s.Secret = a.token.Hash()
 	}
 	ss.setCookie(w, ss.options.SignIns.Seal(s, time.Now()), int(signins.IdleTimeout.Seconds()))
+	if ss.options.BaseURL == "" {
+		ss.deleteOldestCookies(w, r)
+	}
+}
+
+// deleteOldestCookies leaves the browser at most maxLocalCookies session cookies. Each start of a local site
+// makes a new key, and so a new cookie, and other servers on this machine refuse large headers.
+func (ss *sessionStore) deleteOldestCookies(w http.ResponseWriter, r *http.Request) {
+	others := slices.DeleteFunc(sessionCookies(r), func(c *http.Cookie) bool { return c.Name == ss.cookieName() })
+	for _, c := range others[:max(len(others)+1-maxLocalCookies, 0)] { // browsers send the oldest first
+		http.SetCookie(w, &http.Cookie{Name: c.Name, Path: ss.cookiePath, MaxAge: -1})
+	}
 }
 
 // renewCookie extends a sign-in that is in use. It does not set the cookie on responses that a
@@ -201,9 +233,11 @@ func (ss *sessionStore) renewCookie(w http.ResponseWriter, r *http.Request, v *v
 	}
 }
 
-// endSession deletes the viewer's cookie, and makes any copy of it invalid.
-func (ss *sessionStore) endSession(w http.ResponseWriter, v *viewer) {
-	ss.reportTrouble(ss.options.SignIns.SignOut(v.signIn.ID, time.Now()))
+// endSession deletes the browser's cookie, and makes any copy of it invalid.
+func (ss *sessionStore) endSession(w http.ResponseWriter, r *http.Request) {
+	for _, s := range ss.openSignIns(r) {
+		ss.reportTrouble(ss.options.SignIns.SignOut(s.ID, time.Now()))
+	}
 	ss.setCookie(w, "", -1)
 }
 
@@ -214,9 +248,9 @@ func (ss *sessionStore) reportTrouble(err error) {
 }
 
 func (ss *sessionStore) setCookie(w http.ResponseWriter, value string, age int) {
-	w.Header().Del("Set-Cookie") // replace a cookie that renewCookie has already set
+	w.Header().Del("Set-Cookie") // replace a cookie that this response has already set
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName, Value: value, Path: ss.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Name: ss.cookieName(), Value: value, Path: ss.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: strings.HasPrefix(ss.options.BaseURL, "https:"),
 	})
 }

@@ -197,7 +197,7 @@ func testBulkActions(w *world, ci capability.Capability) {
 	}
 	form := url.Values{"do": {"cancel"}, "once": {"a"}}
 	for range 3 {
-		form.Add("job", fmt.Sprint(w.submit(ci, clustertest.Job("hold", "several"))))
+		form.Add("job", fmt.Sprint(w.submit(ci, unrunnableJob(""))))
 	}
 	_, _, text := v.request("/jobs", nil)
 	form.Set("csrf", csrf.FindStringSubmatch(text)[1])
@@ -219,10 +219,6 @@ func testBulkActions(w *world, ci capability.Capability) {
 	form.Add("job", "999999")
 	send("3 jobs were cancelled. Not done: 999999: ")
 	form["job"] = form["job"][:3]
-	w.Wait("the cancelled jobs to end", func() bool { // only finished jobs can be run again
-		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}})
-		return err == nil && len(list.Jobs) == 0
-	})
 	form.Set("do", "rerun")
 	send("3 jobs were submitted again.")
 	send("3 jobs were submitted again.")

@@ -22,7 +22,7 @@ func (s *Server) serveStartLink(w http.ResponseWriter, r *http.Request) {
 	}
 	p.mu.Unlock()
 	if ok {
-		p.startSession(w, p.base)
+		p.startSession(w, r, p.base)
 	} else if v := p.sessionViewer(r); v != nil {
 		v.release()
 	} else {
@@ -93,7 +93,7 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.eventFeed() // start the feed now, so that the first page has charts
-	s.sessions.startSession(w, a)
+	s.sessions.startSession(w, r, a)
 	http.Redirect(w, r, s.root+localPath(strings.TrimPrefix(d.Next, s.root)), http.StatusSeeOther)
 }
 
@@ -110,12 +110,9 @@ func localPath(next string) string {
 	return next
 }
 
+// signOut ends the browser's sign-in, even if the form is from a tab that was opened before it. So the form
+// has no CSRF token; guardRequests refuses the forms of other sites.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
-	if v := s.sessions.sessionViewer(r); v != nil {
-		defer v.release()
-		if v.hasValidCSRFToken(r) {
-			s.sessions.endSession(w, v)
-		}
-	}
+	s.sessions.endSession(w, r)
 	http.Redirect(w, r, s.root+"/sign-in", http.StatusSeeOther)
 }

@@ -143,7 +143,8 @@ func (s *Server) Handler() http.Handler {
 	for pattern, show := range map[string]pageFunc{
 		"GET /{$}": s.overviewPage, "GET /jobs": s.jobsPage, "GET /pool/{pool}": s.poolPage, "GET /workers": s.workersPage,
 		"GET /worker/{pool}/{name}": s.workerPage, "GET /cluster": s.clusterPage, "GET /events": s.eventsPage, "GET /audit": s.auditPage,
-		"GET /job/{id}/artifacts": s.artifactsPage, "GET /cancel": s.cancelPage, "GET /pool/{pool}/report": s.reportPage,
+		"GET /job/{id}/artifacts": s.artifactsPage, "GET /cancel": s.cancelPage, "GET /rerun": s.rerunPage,
+		"GET /pool/{pool}/report": s.reportPage,
 	} {
 		mux.Handle(pattern, s.pageHandler(show))
 	}
@@ -237,7 +238,7 @@ func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, 
 	usesOwnCapability := v != nil && v.HasSession && v.connection != s.sessions.base
 	if code == http.StatusUnauthorized && usesOwnCapability && !v.leaderless.Load() {
 		// the viewer's capability was revoked
-		s.sessions.endSession(w, v)
+		s.sessions.endSession(w, r)
 		if wantsPage(r) {
 			s.showSignIn(w, r, code, signInData{
 				Next:  returnPath(r),

@@ -10,6 +10,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/hex"
 	"encoding/json"
 	"time"
 )
@@ -30,6 +31,7 @@ type SignIn struct {
 type Keeper struct {
 	aead     cipher.AEAD
 	site     []byte
+	id       string
 	signOuts signOutList
 }
 
@@ -40,12 +42,18 @@ func newKeeper(secret []byte, site string) *Keeper {
 	key := sha256.Sum256(append([]byte("weir web sign-ins 1\x00"), secret...))
 	block, _ := aes.NewCipher(key[:])              // cannot fail: the key has a valid size
 	aead, _ := cipher.NewGCMWithRandomNonce(block) // cannot fail for an AES cipher
+	id := sha256.Sum256(append(key[:], site...))
 	return &Keeper{
+		id:       hex.EncodeToString(id[:6]),
 		aead:     aead,
 		site:     []byte(site),
 		signOuts: signOutList{signOutRecord: signOutRecord{Format: signOutFormat, At: map[string]int64{}}},
 	}
 }
+
+// ID returns a short name that two keepers share only if they have the same key and site. It reveals nothing
+// of the key.
+func (k *Keeper) ID() string { return k.id }
 
 // Seal returns the value of a cookie that is valid for IdleTimeout from now.
 func (k *Keeper) Seal(s SignIn, now time.Time) string {

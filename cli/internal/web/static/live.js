@@ -137,8 +137,16 @@
       scheduleRefresh();
     });
   }
-  const next = document.querySelector("[name=next]"); // keep a link to log lines across the sign-in
-  if (next?.value) next.value += location.hash;
+  // A link to log lines survives the sign-in. The server never sees its hash, so the page adds it: to a link to
+  // the form just before that is used, and to the form after a redirect.
+  for (const event of ["click", "auxclick", "contextmenu"]) {
+    document.addEventListener(event, (e) => {
+      const link = e.target.closest?.("a[data-sign-in]");
+      if (link) link.search = new URLSearchParams({next: location.pathname + location.search + location.hash});
+    });
+  }
+  const next = document.querySelector("[name=next]");
+  if (next?.value && !next.value.includes("#")) next.value += location.hash;
   localizeTimes(document);
   scheduleRefresh();
 })();

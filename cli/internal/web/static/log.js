@@ -62,14 +62,14 @@
         if (!link || e.ctrlKey || e.metaKey) return;
         e.preventDefault();
         menu.open = false;
-        history.replaceState(null, "", link.hash);
+        this.selectLines(link.hash);
         this.goToHash();
       });
       on(document, "click", (e) => {
         const link = e.target.closest("#failure a");
         if (!link || e.ctrlKey || e.metaKey) return;
         e.preventDefault();
-        history.replaceState(null, "", link.hash);
+        this.selectLines(link.hash);
         this.goToHash();
       });
       on(menu, "keydown", (e) => { if (e.key === "Escape") { menu.open = false; menu.firstElementChild.focus(); } });
@@ -119,7 +119,7 @@
       row.classList.toggle("gone", Boolean(line.hidden));
       row.classList.toggle("own", Boolean(line.own));
       const n = element("a", "n", line.n);
-      n.href = `#L${line.n}`;
+      n.href = this.linkTo(`#L${line.n}`);
       n.tabIndex = -1;
       row.append(n);
       if (line.t) {
@@ -231,6 +231,7 @@
         }
       }
       this.total = part.total;
+      this.hasGrownSinceSearch = true;
       this.lastAt = part.last || 0;
       this.showStatus(part.why || "");
       this.addSteps(part.steps || []);
@@ -315,9 +316,16 @@
       return [Math.min(a, b), Math.max(a, b)];
     }
 
+    // linkTo returns a link to lines. It names the attempt, because a later attempt has other lines.
+    linkTo(hash) { return `?attempt=${this.attempt}${hash}`; }
+
+    selectLines(hash) { history.replaceState(null, "", this.linkTo(hash)); }
+
     goToHash() {
       const lines = this.selectedRange();
-      if (lines) this.goToLine(lines[0]).then(() => this.decorateRows()).catch((e) => this.showStatus(e.message));
+      if (!lines) return;
+      this.selectLines(location.hash);
+      this.goToLine(lines[0]).then(() => this.decorateRows()).catch((e) => this.showStatus(e.message));
     }
 
     // stepOf returns the index of the step that contains a line, or -1 if the line precedes all steps.
@@ -388,7 +396,7 @@
         e.preventDefault();
         const n = numberOf(link.parentElement), lines = this.selectedRange();
         const hash = e.shiftKey && lines ? `#L${Math.min(lines[0], n)}-L${Math.max(lines[0], n)}` : `#L${n}`;
-        history.replaceState(null, "", hash);
+        this.selectLines(hash);
         this.decorateRows();
       }
     }
@@ -403,15 +411,19 @@
       }
     }
 
+    // search goes to the next match, or to the previous one if way is -1. It asks the server again if the text
+    // is new or the log has grown.
     async search(way) {
       const text = document.getElementById("q").value, out = document.getElementById("found");
-      if (text !== this.lastQuery) {
+      const current = text === this.lastQuery ? this.found[this.matchIndex] : undefined;
+      if (text !== this.lastQuery || this.hasGrownSinceSearch) {
         this.lastQuery = text;
-        this.matchIndex = -1;
+        this.hasGrownSinceSearch = false;
         out.textContent = text && "searching";
         try {
           const r = text ? await this.fetchJSON("find", {q: text}) : {lines: [], text: ""};
           this.found = r.lines;
+          this.matchIndex = -1;
           out.textContent = this.foundText = r.text;
         } catch (e) {
           out.textContent = e.message;
@@ -421,7 +433,9 @@
         for (const id of ["before", "after"]) document.getElementById(id).hidden = this.found.length < 2;
       }
       if (this.found.length) {
-        this.matchIndex = (this.matchIndex + way + this.found.length) % this.found.length;
+        const next = way > 0 ? this.found.findIndex((n) => n > current) : this.found.findLastIndex((n) => n < current);
+        const wrapped = way > 0 ? 0 : this.found.length - 1;
+        this.matchIndex = next < 0 ? wrapped : next;
         out.textContent = this.found.length > 1 ? `${this.matchIndex + 1} of ${this.foundText}` : this.foundText;
         await this.goToLine(this.found[this.matchIndex]);
       }
@@ -434,7 +448,7 @@
       for (const s of steps) {
         if (s.Line <= this.steps.at(-1)) continue;
         const item = element("li"), link = element("a", "", s.Title);
-        link.href = `#L${s.Line}`;
+        link.href = this.linkTo(`#L${s.Line}`);
         item.append(link, " ", element("span", "note nums"));
         Object.assign(item.dataset, {line: s.Line, kind: s.Kind, at: s.At || 0});
         item.hidden = s.Kind === "end";
