@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
@@ -148,7 +149,7 @@ func ReadPairs(text string) (pairs []*yaml.Node, err error) {
 		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
 			return pairs, nil
 		} else if err != nil {
-			return nil, explainBackslash(err, text)
+			return nil, explainAsterisk(explainBackslash(err, text), text)
 		}
 		for _, top := range document.Content {
 			if top.Kind != yaml.MappingNode && !IsNull(top) {
@@ -216,4 +217,15 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 
 func namesOtherFile(value *yaml.Node, file string) bool {
 	return !IsNull(value) && value.Value != "" && value.Value != file
+}
+
+// bareAsterisk matches a * that is a whole value, which YAML takes for the start of an alias.
+var bareAsterisk = lazyregexp.New(`(?m)^[^#\n]*[:\[,-][ \t]*\*[ \t\r]*([],#]|$)`)
+
+// explainAsterisk adds advice on quoting to a YAML parse error, if a bare * may have caused the error.
+func explainAsterisk(err error, text string) error {
+	if bareAsterisk.MatchString(text) {
+		return fmt.Errorf("%w; write * in quotes, as '*'", err)
+	}
+	return err
 }

@@ -163,6 +163,16 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
+func TestBareAsteriskIsExplained(t *testing.T) {
+	for file, isExplained := range map[string]bool{
+		"join: *": true, "join: *  # all\r\n": true, "join: [*]\n": true, "join:\n  - *\n": true, "# join: *\nname: [\n": false,
+	} {
+		if _, err := settings(t, file, nil); err == nil || strings.Contains(err.Error(), "in quotes, as '*'") != isExplained {
+			t.Errorf("%q: %v", file, err)
+		}
+	}
+}
+
 func TestSettingIsSalvagedFromABrokenFile(t *testing.T) {
 	fs := pflag.NewFlagSet("agent", pflag.ContinueOnError)
 	connect := fs.String("connect", "", "")
