@@ -277,7 +277,14 @@ func TestForwardInEveryNetwork(t *testing.T) {
 			}
 			flags := append(strings.Fields(c.flags), "--label", "engine="+c.engine, "--forward", port+":"+remote)
 			_, output := w.startSleeper("echo job >index.html; busybox httpd -p '"+c.address+":"+remote+"'", flags...)
-			if page := fetchPage(&http.Client{}, port); page != "job\n" || strings.Contains(output.String(), sharedNetworkWarning) != c.isShared {
+			page := fetchPage(&http.Client{}, port)
+			if c.engine == "gvisor" { // In Debian's gVisor, busybox's httpd hangs up if the request is not there at its first read.
+				w.WaitUntil("an answer", func() bool {
+					page = fetchPage(&http.Client{}, port)
+					return !strings.HasSuffix(page, "EOF")
+				})
+			}
+			if page != "job\n" || strings.Contains(output.String(), sharedNetworkWarning) != c.isShared {
 				w.Errorf("the page is %q, and the command has printed %q", page, output)
 			}
 		}
