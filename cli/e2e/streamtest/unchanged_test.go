@@ -45,6 +45,13 @@ func TestUnchangedArtifacts(t *testing.T) {
 			w.expect(`rm out/same; weir exec -- true; cmp out/same out/bin/app`, result{Err: "downloaded"})
 			w.expect(`weir exec --download $SHARED/elsewhere -- true`, result{Err: "downloaded 4 files"})
 		},
+		"are named if they are deleted during the command": func(w *world) {
+			w, _ = build(w)
+			w.expect(`d=$(mktemp -d -p $SHARED); chmod 777 $d
+				(until [ -e $d/begun ]; do sleep 0.05; done; rm out/note; touch $d/deleted) &
+				weir exec -- sh -c "touch $d/begun; until [ -e $d/deleted ]; do sleep 0.05; done"`, result{Err: "out/note, which you still had"})
+			w.expect(`weir exec -- true; cat out/note`, result{Out: "1\n", Err: "downloaded 1 file"})
+		},
 		"are not stored again beside a shell": func(w *world) {
 			w, _ = build(w)
 			s := w.startPipedShell("shell")

@@ -230,6 +230,20 @@ func ListArtifactsOnDisk(ctx context.Context, treeRoot, place, dir string) map[u
 	return versions
 }
 
+// ListVanishedArtifacts returns the local paths of the artifacts that the upload has reported as present, and that
+// are now missing. Call it before the job's download, which forgets them.
+func (b *Baseline) ListVanishedArtifacts(ctx context.Context) (files []string) {
+	withDownloads(ctx, b.Dir, b.Options.Place, func(_ string, downloads map[string]download) {
+		for file, d := range downloads {
+			if stampLocal(file) == 0 && slices.Contains(b.Options.Artifacts[d.Job], d.Version) {
+				files = append(files, file)
+			}
+		}
+	})
+	slices.Sort(files)
+	return files
+}
+
 // withDownloads calls use with the remembered downloads and their file, which is locked meanwhile.
 func withDownloads(ctx context.Context, treeRoot, place string, use func(stateFile string, downloads map[string]download)) {
 	stateDir, release, err := upload.OpenStateDir(ctx, treeRoot, place)
