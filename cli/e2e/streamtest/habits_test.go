@@ -149,7 +149,7 @@ weir exec -- sh -c 'git ls-files | wc -l; cat edited' 2>/dev/null | diff - <(ech
 var uploadCount = regexp.MustCompile(`(?:weir: uploading \S+|Unpacked the uploaded directory): (.*)`)
 
 func checkBriefRun(w *world) {
-	w = w.inNewTree("echo app >.gitignore; echo mine >app; printf 'prepare: mkdir -p out\\ncache: [out]\\nartifact: [app]\\n' >.weir.yaml")
+	w = w.inNewTree("echo app >.gitignore; echo mine >app; printf 'prepare: mkdir -p out/made\\ncache: [out]\\nartifact: [app]\\n' >.weir.yaml")
 	t := w.startOnTerminal(w.Binary, "run", "--", "sh", "-c", "echo built | tee app")
 	t.typeAndAwait("", "your versions stay")
 	t.expectExit(0)

@@ -14,7 +14,7 @@ import (
 
 // doubtfulAdvice has no flag that is ready to paste: one for a directory would also send what is put there later.
 const doubtfulAdvice = "Add what the job does not need to .gitignore, or to .git/info/exclude.\n" +
-	"Name what it needs with --include, or let git track it.\n" +
+	"Name what it needs with --include, or let git track it. If only its mode is wrong, chmod it.\n" +
 	"Move the file of a secret or of a capability out of the uploaded directory."
 
 // explainDoubtful lists the files for which an upload was refused, and says what to do.
