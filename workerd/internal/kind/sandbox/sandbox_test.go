@@ -302,7 +302,7 @@ func TestPrivateImage(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	j := shell(`echo "in:$WEIR_SECRETS"; [ ! -e /run/secrets ]`)
 	j.Image = enginetest.ServePrivate(t)
-	if o, output := b.run(j); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "give the job (--secret docker-config:FILE)") {
+	if o, output := b.run(j); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "give the job a login (--secret docker-config:FILE)") {
 		t.Errorf("without a login: %v\n%s", o, output)
 	}
 	task := func(config []byte) executor.Task {
