@@ -16,32 +16,39 @@ import (
 // committed files. That time is a new whole second. A shared copy may have an earlier one, but is never older than
 // anything that a new copy would be newer than. Otherwise make would take another commit's outputs for this one's.
 
+// copyTime is the time of a copy's files.
+type copyTime struct {
+	second      time.Time
+	isBackdated bool // the second had begun before it was chosen
+}
+
 // commitCopy is a copy of a commit's files.
 type commitCopy struct {
 	result string
-	second time.Time
+	copyTime
 }
 
 // chooseSecond returns the time for a copy from the checkout. A copy that directly follows another gets the same.
-func (b *build) chooseSecond(ctx context.Context, c *buildState, isShared bool) time.Time {
+func (b *build) chooseSecond(ctx context.Context, c *buildState, isShared bool) copyTime {
 	switch {
 	case c.lastCopy.result == c.base:
-		return c.lastCopy.second
+		return c.lastCopy.copyTime
 	case c.isNested: // Its files may go into a later build, whose results are not known yet.
 	case isShared || b.isLargeCopyNext(ctx, c):
-		return b.checkout.chooseSecondAfter(b.findLastWrite(c))
+		second := b.checkout.chooseSecondAfter(b.findLastWrite(c))
+		return copyTime{second: second, isBackdated: second.Before(time.Now())}
 	}
-	return secondAfter(time.Now())
+	return copyTime{second: secondAfter(time.Now())}
 }
 
 // recordCommitCopy notes that the result so far is a copy, for which the build had chosen a second. If another
 // build has made that result with a later time, the next copy must not be older.
-func (b *build) recordCommitCopy(c *buildState, second time.Time) {
+func (b *build) recordCommitCopy(c *buildState, chosen copyTime) {
 	actual := b.FindFileTime(c.base)
-	if actual.After(second) {
-		second = secondAfter(actual.Add(-time.Nanosecond))
+	if actual.After(chosen.second) {
+		chosen.second = secondAfter(actual.Add(-time.Nanosecond))
 	}
-	c.lastCopy = commitCopy{result: c.base, second: second}
+	c.lastCopy = commitCopy{result: c.base, copyTime: chosen}
 }
 
 func secondAfter(t time.Time) time.Time { return t.Truncate(time.Second).Add(time.Second) }

@@ -32,7 +32,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (container.CacheDraft
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
 	}
-	s.cacheWrites.add(d.upper)
+	s.cacheWrites.beginDraft(d.upper)
 	return d, nil
 }
 
@@ -51,8 +51,8 @@ func (d *cacheDraft) Dir() string {
 }
 
 func (d *cacheDraft) Commit() error {
-	d.store.cacheWrites.check(d.upper) // The commit may move the files away.
-	if err := d.unmount(); err != nil {
+	d.store.cacheWrites.checkDraft(d.upper) // The commit may move the files away.
+	if err := errors.Join(d.unmount(), d.store.preserved.recordLayer(d.upper)); err != nil {
 		return errors.Join(fmt.Errorf("keep cache %s: %w", d.name, err), d.Discard())
 	}
 	err := d.version.Commit(layerstore.CacheDraft{Dir: d.upper})
@@ -62,6 +62,6 @@ func (d *cacheDraft) Commit() error {
 func (d *cacheDraft) Conflict() string { return d.version.Conflict() }
 
 func (d *cacheDraft) Discard() error {
-	d.store.cacheWrites.remove(d.upper)
+	d.store.cacheWrites.endDraft(d.upper)
 	return errors.Join(d.cleanUp(), d.version.Release())
 }

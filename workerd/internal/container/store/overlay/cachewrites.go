@@ -20,7 +20,7 @@ type cacheWrites struct {
 	lastEnd   time.Time       // of a draft with writes
 }
 
-func (w *cacheWrites) add(upper string) {
+func (w *cacheWrites) beginDraft(upper string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isWritten == nil {
@@ -29,16 +29,16 @@ func (w *cacheWrites) add(upper string) {
 	w.isWritten[upper] = false
 }
 
-// check records whether an open draft has writes.
-func (w *cacheWrites) check(upper string) {
+// checkDraft records whether an open draft has writes.
+func (w *cacheWrites) checkDraft(upper string) {
 	isWritten := hasWrites(upper)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isWritten[upper] = isWritten
 }
 
-// remove ends a draft. Its writes count from then on only if they were checked, as those of a committed draft are.
-func (w *cacheWrites) remove(upper string) {
+// endDraft forgets a draft. Its writes count from then on only if they were checked, as those of a committed draft are.
+func (w *cacheWrites) endDraft(upper string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isWritten[upper] {
