@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
@@ -45,6 +47,9 @@ const (
 	newWorker    = "w5" // runs only during a fault
 
 	branchReserve = 4 << 30 // the free space below which a worker keeps no copies of branches
+
+	// lockDir is shared by all host jobs. The test's own directory is not, since each job has its own /tmp.
+	lockDir = "/mnt"
 
 	buildKitDiskBytes = 440 << 20 // an hour's Dockerfiles write more, so they fail unless the worker prunes
 )
@@ -76,9 +81,11 @@ type soak struct {
 
 	sshd, nginx, registry *server
 	firstChanges          map[string]*pb.GitContext // by repository
+	busybox               v1.Image
 
-	injecting   sync.Mutex  // held while a fault replaces processes
-	isInjecting atomic.Bool // set from a fault's start until the cluster has recovered
+	injecting   sync.Mutex   // held while a fault replaces processes
+	isInjecting atomic.Bool  // set from a fault's start until the cluster has recovered
+	repairs     atomic.Int64 // how many faults have ended
 }
 
 func runSoak(t *testing.T) {
@@ -115,6 +122,8 @@ func repeatEvery(ctx context.Context, interval time.Duration, run func(round int
 func startSoak(t *testing.T) *soak {
 	w, c := prepareWorld(t)
 	w.makeSoakDisks(c.Dir)
+	w.Must(syscall.Mount("weir", lockDir, "tmpfs", 0, "mode=1777"))
+	t.Cleanup(func() { w.Must(syscall.Unmount(lockDir, syscall.MNT_DETACH)) })
 	c.Flags = []string{"--snapshot-entries", "2000", "--log-budget", "256MiB", "--files-budget", "64MiB"}
 	w.startNodes(c)
 	s := &soak{world: w, ledger: newLedger(w)}
@@ -187,7 +196,8 @@ func machineOf(worker string) string {
 
 func (w *world) startSoakWorker(name string) {
 	capFile := "worker.cap"
-	flags := []string{"--label", "host=" + name, "--metrics-listen", workerMetricsAddress, "--state-dir", filepath.Join(w.disks[name].dir, "state")}
+	flags := []string{"--allow-command", "--job-user", "nobody", "--label", "host=" + name,
+		"--metrics-listen", workerMetricsAddress, "--state-dir", filepath.Join(w.disks[name].dir, "state")}
 	switch name {
 	case sharedWorker:
 		flags = append(flags, "--slots", "4", "--allow-push", pushRepository,
@@ -196,7 +206,8 @@ func (w *world) startSoakWorker(name string) {
 		capFile = "narrow.cap"
 		flags = append(flags, "--slots", "4", "--allow-obuilder", "--platform", "linux/386")
 	default:
-		flags = append(flags, "--slots", "8", "--allow-obuilder") // Two such workers start more jobs at once than sshd allows logins.
+		// Two such workers start more jobs at once than sshd allows logins.
+		flags = append(flags, "--slots", "8", "--allow-obuilder", "--allow-sandbox")
 	}
 	by := w.machineCommand(name)
 	if *hasReleasedWorkers {
@@ -204,7 +215,9 @@ func (w *world) startSoakWorker(name string) {
 	} else { // The last release lends its key without being told, and refuses '*'.
 		flags = append(flags, "--git-credentials-for", "*")
 	}
-	w.workers[name] = w.StartHostWorker(by, name, w.Path(capFile), flags...)
+	process, err := w.StartWorkerBy(by, name, w.Path(capFile), flags...)
+	w.Must(err)
+	w.workers[name] = process
 }
 
 func (s *soak) listFaults() []fault {
@@ -267,6 +280,7 @@ func (s *soak) injectFaults(running context.Context) {
 		s.isInjecting.Store(true)
 		f.inject(victims)
 		s.waitUntilHealthy()
+		s.repairs.Add(1)
 		s.isInjecting.Store(false)
 		s.injecting.Unlock()
 	}

@@ -45,8 +45,9 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 	}
 }
 
-// runDirectly runs a build with the Go client. readResult returns what a successful job has stored.
-func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResult func(context.Context, uint64) (string, error)) {
+// runDirectly runs a build with the Go client, and returns the log of its last attempt. readResult returns what a
+// successful job has stored.
+func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResult func(context.Context, uint64) (string, error)) string {
 	var cancelling sync.WaitGroup
 	defer cancelling.Wait()
 	ctx, end := context.WithTimeout(s.t.Context(), soakBuildTimeout)
@@ -54,7 +55,7 @@ func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResu
 	reply, err := s.ci.Submit(ctx, &pb.SubmitRequest{Pool: pool, Spec: spec})
 	if err != nil {
 		s.fail("submit %s: %v", b.name, err)
-		return
+		return ""
 	}
 	id := reply.Job
 	cancelling.Go(func() { s.cancelOnRequest(ctx, b, id) })
@@ -62,7 +63,7 @@ func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResu
 	j, err := s.ci.Follow(ctx, &pb.WatchRequest{Id: id}, logs)
 	if err != nil {
 		s.fail("follow %s, job %d: %v", b.name, id, err)
-		return
+		return ""
 	}
 	attempt := lastAttempt(j)
 	if strings.HasSuffix(logs[attempt.GetNumber()], incompleteMarker) && s.ledger.isLost(attempt.Worker) {
@@ -80,6 +81,7 @@ func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResu
 		result.isExcusable = spec.AtMostOnce && isInterrupted && j.Outcome.Command != pb.CommandState_COMMAND_STATE_SUCCEEDED
 	}
 	s.ledger.judgeResult(b, result)
+	return result.log
 }
 
 // awaitWholeLog returns what it has got when ctx ends.
@@ -122,12 +124,11 @@ func (s *soak) readArtifact(ctx context.Context, job uint64) (string, error) {
 
 // readPushedResult returns the file /out of an image in the registry, which may be restarting.
 func readPushedResult(ctx context.Context, reference string) (text string, err error) {
-	for end := time.Now().Add(2 * outageLength); ; {
+	err = retryDuringOutage(ctx, func() (err error) {
 		text, err = readFileOfImage(ctx, reference, "out")
-		if err == nil || time.Now().After(end) || retry.Sleep(ctx, time.Second) != nil {
-			return text, err
-		}
-	}
+		return err
+	})
+	return text, err
 }
 
 func readFileOfImage(ctx context.Context, reference, file string) (string, error) {

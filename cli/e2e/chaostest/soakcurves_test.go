@@ -32,15 +32,18 @@ type quantity struct {
 }
 
 var (
-	memoryMiB    = quantity{"memory, MiB", 8}
-	goroutines   = quantity{"goroutines", 20}
-	descriptors  = quantity{"descriptors", 10}
-	mountCount   = quantity{"mounts", 4}
-	diskMiB      = quantity{"disk, MiB", 16}
-	inodes       = quantity{"inodes", 500}
-	cpuPerJob    = quantity{"CPU for each job, ms", 5}
-	removalNames = []string{"weir_jobs_trimmed_total", "weir_logstore_expired_logs_total", "weir_worker_obuilder_pruned_total"}
+	memoryMiB   = quantity{"memory, MiB", 8}
+	goroutines  = quantity{"goroutines", 20}
+	descriptors = quantity{"descriptors", 10}
+	mountCount  = quantity{"mounts", 4}
+	diskMiB     = quantity{"disk, MiB", 16}
+	inodes      = quantity{"inodes", 500}
+	cpuPerJob   = quantity{"CPU for each job, ms", 5}
 )
+
+// requiredCounters must rise in a full run. They show that the load reaches the limits, and shares copies.
+var requiredCounters = []string{"weir_jobs_trimmed_total", "weir_logstore_expired_logs_total", "weir_worker_obuilder_pruned_total",
+	`weir_worker_obuilder_copies_total{kind="shared"}`}
 
 // curve is a quantity of a host, or the sum for all nodes or gateways, whose roles change.
 type curve struct {
@@ -53,18 +56,18 @@ type sample struct {
 	finished int64             // builds since the last sample
 }
 
-// curves records what weir's processes use. Only goroutines and removals come from their own metrics.
+// curves records what weir's processes use. Only goroutines and counters come from their own metrics.
 type curves struct {
 	*soak
 	begun, last time.Time
 	samples     []sample
 	finished    int64
 	cpuSeconds  map[int]float64            // by pid
-	removals    map[string]map[int]float64 // by the metric's name, and pid
+	counters    map[string]map[int]float64 // by the metric's name, and pid
 }
 
 func newCurves(s *soak) *curves {
-	return &curves{soak: s, begun: time.Now(), cpuSeconds: map[int]float64{}, removals: map[string]map[int]float64{}}
+	return &curves{soak: s, begun: time.Now(), cpuSeconds: map[int]float64{}, counters: map[string]map[int]float64{}}
 }
 
 // takeSample does nothing during a fault, when some processes are missing.
@@ -126,14 +129,14 @@ func (c *curves) measureProcess(values map[curve]float64, of string, pid int, me
 	}
 	for line := range strings.Lines(metrics) {
 		name, text, _ := strings.Cut(strings.TrimSpace(line), " ")
-		value, _ := strconv.ParseFloat(text, 64) // Only comments and lines with labels fail.
+		value, _ := strconv.ParseFloat(text, 64) // Only comments and labels with spaces fail.
 		if name == "go_goroutines" {
 			values[curve{goroutines, of}] += value
-		} else if slices.Contains(removalNames, name) {
-			if c.removals[name] == nil {
-				c.removals[name] = map[int]float64{}
+		} else if slices.Contains(requiredCounters, name) {
+			if c.counters[name] == nil {
+				c.counters[name] = map[int]float64{}
 			}
-			c.removals[name][pid] = value
+			c.counters[name][pid] = value
 		}
 	}
 }
@@ -202,14 +205,14 @@ func (c *curves) checkAll() {
 	if isJudged && c.ledger.readCount(stopsWithLock) == 0 {
 		c.fail("there were no %s", stopsWithLock)
 	}
-	for _, name := range removalNames {
+	for _, name := range requiredCounters {
 		var sum float64
-		for _, count := range c.removals[name] {
+		for _, count := range c.counters[name] {
 			sum += count
 		}
 		c.t.Logf("%7.0f %s", sum, name)
 		if isJudged && sum == 0 {
-			c.fail("%s is 0: the load was too small to reach that limit", name)
+			c.fail("%s is 0: the load does not test that", name)
 		}
 	}
 }

@@ -4,17 +4,12 @@ package chaostest
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -40,7 +35,12 @@ func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	for range gatewayClients {
 		peers = append(peers, oclustertest.NewPeer(s.t, gatewayAddress("lb"), s.Path("ci.cap")))
 	}
-	lanes.Go(func() { repeatEvery(running, burstInterval, func(round int) { s.pushTwice(peers, round) }) })
+	lanes.Go(func() {
+		repeatEvery(running, burstInterval, func(round int) {
+			s.pushTwice(peers, round)
+			s.pushWithoutDownloads(round)
+		})
+	})
 	startLane := func(kind string, interval time.Duration, run func(b *soakBuild, round int)) {
 		lanes.Go(func() {
 			repeatEvery(running, interval, func(round int) { run(s.ledger.addBuild(kind, round%brokenShare == 5), round) })
@@ -48,7 +48,8 @@ func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	}
 	startLane("386", 15*time.Second, func(b *soakBuild, _ int) { s.runNarrowBuild(b) })
 	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b) })
-	startLane("ci", 12*time.Second, s.runCIStep)
+	startLane("ci", 12*time.Second, s.runCIJob)
+	startLane("moved-tag", 20*time.Second, s.runOnMovedTag)
 	lanes.Go(func() { repeatEvery(running, unfetchableInterval, func(int) { s.runUnfetchableJob() }) })
 	for _, worker := range workers {
 		startLane(deploymentKind, 20*time.Second, func(b *soakBuild, _ int) { s.runDeployment(b, worker) })
@@ -72,6 +73,19 @@ func (s *soak) pushTwice(peers []*oclustertest.Peer, round int) {
 		<-time.After(10 * time.Millisecond) // so that cancellations meet the grants for the slots that they free
 	}
 	s.startBurst(&building, peers, 2*round+2)
+}
+
+// pushWithoutDownloads builds a change of the large repository on all bases of one worker. These builds can share a copy,
+// which the downloads of a burst mostly prevent.
+func (s *soak) pushWithoutDownloads(round int) {
+	const firstPush = 1_000_000 // beyond those of the bursts
+	push := firstPush + round
+	source := s.pushChange(largeRepository, push)
+	var building sync.WaitGroup
+	defer building.Wait()
+	for i := range compilers {
+		building.Go(func() { s.runSpecOn(agedWorker, newCopyRecipe(compilerName(i), largeRepository, push), source) })
+	}
 }
 
 // startBurst submits half of a push's builds through the gateways, and half directly, since only those have artifacts.
@@ -113,11 +127,15 @@ func newSpecJob(text string, source *pb.GitContext) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}, Git: source, Artifacts: []string{"out"}}
 }
 
-// runSpecOn builds a repository's first change on a worker, ahead of any burst.
-func (s *soak) runSpecOn(worker, repository string) {
+func (s *soak) buildFirstChangeOn(worker, repository string) {
+	s.runSpecOn(worker, newCopyRecipe(compilerName(0), repository, 0), s.firstChanges[repository])
+}
+
+// runSpecOn runs a build on a worker, ahead of any burst.
+func (s *soak) runSpecOn(worker string, r recipe, source *pb.GitContext) {
 	b := s.ledger.addBuild("spec", false)
 	b.archive = "package-0"
-	spec := newSpecJob(newCopyRecipe(compilerName(0), repository, 0).formatSpec(b), s.firstChanges[repository])
+	spec := newSpecJob(r.formatSpec(b), source)
 	spec.Labels, spec.Urgent = []*pb.Label{{Name: "host", Value: worker}}, true
 	s.runDirectly(b, "p", spec, s.readArtifact)
 }
@@ -144,7 +162,7 @@ func (s *soak) runDockerfile(b *soakBuild) {
 // runDeployment runs a job with a key. The kernel holds its lock for as long as any of its processes lives.
 func (s *soak) runDeployment(b *soakBuild, worker string) {
 	script := fmt.Sprintf("exec 9>%s; flock -n 9 || busybox wget -qO- %s/overlaps/%s; %s",
-		s.Path("account", "deploy"), outsideURL, b.name, b.finishScript("deployed", "deployed"))
+		lockDir+"/deploy", outsideURL, b.name, b.finishScript("deployed", "deployed"))
 	spec := &pb.JobSpec{
 		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", script}}},
 		Labels: []*pb.Label{{Name: "host", Value: worker}}, Artifacts: []string{"out"},
@@ -175,44 +193,4 @@ func (s *soak) runUnfetchableJob() {
 		return
 	}
 	s.ledger.judgeUnfetchableJob(b, j)
-}
-
-// ciScript fails if the cache has the work of another branch than main or its own, which is $0.
-const ciScript = `mkdir -p build; echo "$0" >>build/writers; ! grep -vx -e refs/heads/main -e "$0" build/writers || exit 9
-yes "$0" | head -c 32000000 >build/objects; cp assets build; `
-
-// runCIStep does what a fresh runner does for a push to main, or for one of two pushes to a pull request.
-func (s *soak) runCIStep(b *soakBuild, round int) {
-	event, ref := "pull_request", fmt.Sprintf("refs/pull/%d/merge", round/2)
-	if round%5 == 0 {
-		event, ref = "push", "refs/heads/main"
-	}
-	runner := s.Path("runner")
-	checkout := filepath.Join(runner, "app")
-	s.Must(os.RemoveAll(runner))
-	weirtest.RunGit(s.t, s.Dir, "init", "--quiet", checkout)
-	weirtest.RunGit(s.t, checkout, "remote", "add", "origin", outsideURL+"/app")
-	assets := make([]byte, 512<<10)
-	rand.Read(assets)
-	s.Must(os.WriteFile(filepath.Join(checkout, "assets"), assets, 0o644))
-	commit := s.commitFile(checkout, "source", b.name)
-
-	ctx, cancel := context.WithTimeout(s.t.Context(), soakBuildTimeout)
-	defer cancel()
-	step := exec.CommandContext(ctx, s.Binary, "run", "--ci", "auto", "--cache-branch", "main", "--cache", "build", "--artifact", "out",
-		"--pool", "p", "--label", "host="+sharedWorker, "--", "sh", "-c", ciScript+b.finishScript("$(cat source)", b.name), ref)
-	step.Dir = checkout
-	step.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + runner, "WEIR_CAPABILITY=" + s.Path("ci.cap"),
-		"CI=true", "GITHUB_ACTIONS=true", "GITHUB_REPOSITORY=team/app", "GITHUB_SHA=" + commit, "GITHUB_EVENT_NAME=" + event, "GITHUB_REF=" + ref}
-	var messages strings.Builder
-	step.Stderr = &messages
-	log, err := step.Output()
-	result := soakResult{log: string(log)}
-	if err != nil {
-		result.failure = fmt.Sprint(err, ": ", messages.String())
-	} else {
-		out, err := os.ReadFile(filepath.Join(checkout, "out"))
-		s.checkStoredResult(b, string(out), err)
-	}
-	s.ledger.judgeResult(b, result)
 }

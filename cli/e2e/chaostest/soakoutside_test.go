@@ -60,6 +60,7 @@ func (s *soak) startOutside() {
 }
 
 func (s *soak) pushImages() {
+	s.busybox = enginetest.Busybox(s.t)
 	for i := range compilers {
 		enginetest.PushIndex(s.t, baseImage+":"+compilerName(i), enginetest.BusyboxFor(s.t, "linux/amd64"), enginetest.BusyboxFor(s.t, "linux/386"))
 	}

@@ -51,7 +51,7 @@ func (s *soak) runFirstBuilds() {
 	building.Go(func() { s.runNarrowBuild(s.ledger.addBuild("386", false)) })
 	for _, worker := range specWorkers {
 		for repository := range repositoryFiles {
-			building.Go(func() { s.runSpecOn(worker, repository) })
+			building.Go(func() { s.buildFirstChangeOn(worker, repository) })
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (s *soak) addWorkerWithoutHostKey(injection) {
 	<-time.After(outageLength)
 	s.giveHostKey(newWorker)
 	s.runWeirUntilDone("worker unpause p " + newWorker) // ends the blame for its failures
-	s.runSpecOn(newWorker, smallRepository)
+	s.buildFirstChangeOn(newWorker, smallRepository)
 	s.drainAndWipe(newWorker)
 	s.runWeirUntilDone("worker forget p " + newWorker)
 	s.Must(os.Remove(s.knownHostsFile(newWorker)))
