@@ -44,7 +44,8 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 		}),
 	}
 	c.Flags().StringSliceVar(&o.Only, "only", nil, "`sections` to run (default: all but distance and sizing)")
-	c.Flags().StringSliceVar(&o.Stores, "log-store", nil, "Raft log `stores` to measure (default: all)")
+	c.Flags().StringSliceVar(&o.Stores, "log-store", nil,
+		"Raft log `stores` for the sections lifecycle, latency and queue (default: all; for queue, "+raftnode.DefaultLogStore+")")
 	c.Flags().IntSliceVar(&o.Loads, "in-flight", nil, "`numbers` of concurrent jobs for the lifecycle section (default 64,256,1024)")
 	c.Flags().StringSliceVar(&o.Profiles, "profile", []string{"local", "default", "wan"}, "`profiles` for the distance section")
 	c.Flags().DurationSliceVar(&o.RoundTrips, "round-trip", []time.Duration{

@@ -23,7 +23,7 @@ type Options struct {
 	Only   []string // sections to run; nil means all except optInSections
 	Quick  bool     // measure less, for a first impression
 	Smoke  bool     // measure so little that the figures only show that a section works
-	Stores []string // Raft log stores to measure; nil: all
+	Stores []string // Raft log stores to measure; nil: all, but only the default for "queue"
 	Loads  []int    // numbers of concurrent jobs for "lifecycle"; nil means 64, 256 and 1024
 	JSON   bool     // print one JSON document instead of a table
 	Out    io.Writer

@@ -15,17 +15,27 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/pb/benchpb"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 // measureQueue measures the real state machine with a million jobs, first queued and then finished.
 // It runs on three raw nodes, which have no scheduler service.
 func (b *bench) measureQueue(ctx context.Context) error {
-	return b.withRetries(ctx, func() error { return b.measureQueueOnce(ctx) })
+	stores := b.Stores
+	if len(stores) == 0 {
+		stores = []string{raftnode.DefaultLogStore}
+	}
+	for _, store := range stores {
+		if err := b.withRetries(ctx, func() error { return b.measureStoreQueue(ctx, store) }); err != nil {
+			return fmt.Errorf("%s: %w", store, err)
+		}
+	}
+	return nil
 }
 
-func (b *bench) measureQueueOnce(ctx context.Context) (err error) {
+func (b *bench) measureStoreQueue(ctx context.Context, store string) (err error) {
 	// The long timeouts of the wan profile avoid elections, which are not measured here.
-	raw, err := b.startRawCluster(ctx, "queue", "wal", "fsm", "wan")
+	raw, err := b.startRawCluster(ctx, "queue-"+store, store, "fsm", "wan")
 	if err != nil {
 		return err
 	}
@@ -40,24 +50,24 @@ func (b *bench) measureQueueOnce(ctx context.Context) (err error) {
 		return err
 	}
 	jobs := b.fullOrQuick(1_000_000, 100_000)
-	if err := b.measureQueueMemory(ctx, leader, p, jobs); err != nil {
+	if err := b.measureQueueMemory(ctx, store, leader, p, jobs); err != nil {
 		return err
 	}
 	quiet, err := p.submitSteadily(ctx, closeAfter(ctx, time.Duration(b.fullOrQuick(15, 5))*time.Second))
 	if err != nil {
 		return err
 	}
-	if err := b.measureSnapshotPause(ctx, raw, p, quiet); err != nil {
+	if err := b.measureSnapshotPause(ctx, store, raw, p, quiet); err != nil {
 		return err
 	}
-	if err := b.measureRestart(ctx, raw); err != nil {
+	if err := b.measureRestart(ctx, store, raw); err != nil {
 		return err
 	}
-	return b.measureTrim(ctx, p)
+	return b.measureTrim(ctx, store, p)
 }
 
 // measureQueueMemory queues the jobs and prints the memory that each takes.
-func (b *bench) measureQueueMemory(ctx context.Context, leader *rawLeader, p *proposer, jobs int) error {
+func (b *bench) measureQueueMemory(ctx context.Context, store string, leader *rawLeader, p *proposer, jobs int) error {
 	before, err := leader.heapBytes(ctx)
 	if err != nil {
 		return err
@@ -71,7 +81,7 @@ func (b *bench) measureQueueMemory(ctx context.Context, leader *rawLeader, p *pr
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostNumber("a queued job in the state", (after-before)/float64(jobs), 1024, " B",
+	b.printFigure(atMostNumber(store+": a queued job in the state", (after-before)/float64(jobs), 1024, " B",
 		fmt.Sprintf("%d jobs, queued in %s; the heap grew to %.0f MB", jobs, formatDuration(took), after/(1<<20))))
 	return nil
 }
@@ -85,7 +95,7 @@ func closeAfter(ctx context.Context, d time.Duration) <-chan struct{} {
 
 // measureSnapshotPause compares the p99 of commits with and without snapshots. The nodes write
 // their snapshots one after the other.
-func (b *bench) measureSnapshotPause(ctx context.Context, raw *local.Cluster, p *proposer, quiet sample) error {
+func (b *bench) measureSnapshotPause(ctx context.Context, store string, raw *local.Cluster, p *proposer, quiet sample) error {
 	done := make(chan struct{})
 	var took []time.Duration
 	g, gctx := errgroup.WithContext(ctx)
@@ -102,9 +112,9 @@ func (b *bench) measureSnapshotPause(ctx context.Context, raw *local.Cluster, p 
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostOf("commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
+	b.printFigure(atMostOf(store+": commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
 		fmt.Sprintf("at 500/s; worst %s, without snapshots %s", formatDuration(during.max()), formatDuration(quiet.max()))))
-	b.printFigure(plainFigure("a snapshot",
+	b.printFigure(plainFigure(store+": a snapshot",
 		float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
 	return nil
 }
@@ -142,7 +152,7 @@ func snapshotBytes(n *local.Node) (size int64, err error) {
 }
 
 // measureRestart measures how long a follower takes from its start until it has the state again.
-func (b *bench) measureRestart(ctx context.Context, raw *local.Cluster) error {
+func (b *bench) measureRestart(ctx context.Context, store string, raw *local.Cluster) error {
 	leader, err := dialRawLeader(ctx, raw)
 	if err != nil {
 		return err
@@ -171,13 +181,13 @@ func (b *bench) measureRestart(ctx context.Context, raw *local.Cluster) error {
 		return s.GetReady(), err
 	})
 	took := time.Since(began)
-	b.printFigure(plainFigure("a node's restart from disk", took.Seconds(), "s", formatDuration(took),
+	b.printFigure(plainFigure(store+": a node's restart from disk", took.Seconds(), "s", formatDuration(took),
 		"until it has the state and follows the leader"))
 	return err
 }
 
 // measureTrim finishes all jobs and trims the pool to 100 of them, while other commits continue.
-func (b *bench) measureTrim(ctx context.Context, p *proposer) error {
+func (b *bench) measureTrim(ctx context.Context, store string, p *proposer) error {
 	jobs := p.jobs
 	if err := p.cancelAllJobs(ctx); err != nil {
 		return err
@@ -193,7 +203,7 @@ func (b *bench) measureTrim(ctx context.Context, p *proposer) error {
 	if err := errors.Join(err, g.Wait()); err != nil {
 		return err
 	}
-	b.printFigure(atMost("worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
+	b.printFigure(atMost(store+": worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
 		fmt.Sprintf("%d jobs in %s; at 500/s, p99 %s", jobs-100, formatDuration(time.Since(began)), formatDuration(during.quantile(0.99)))))
 	return nil
 }
