@@ -170,7 +170,7 @@ func hasContent(item *yaml.Node) bool {
 }
 
 // offWhenEmpty lists the flags for which an empty string turns off the default. YAML reads a key
-// with nothing after it as null, but for these flags that has always meant the empty string.
+// with nothing after it as null, but configuration files depend on it being the empty string for these flags.
 var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
 
 // setFromFile sets a flag from a key of the configuration file, unless the flag is set already. The value is a

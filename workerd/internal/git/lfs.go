@@ -31,7 +31,7 @@ const (
 	// NeedsLFSFiles allows no such pointer.
 	NeedsLFSFiles LFSRule = iota
 	// TriesLFSFiles keeps the pointers of the files that the worker cannot get at its first try. It is for OCluster's
-	// jobs, which have always had pointers, and whose repositories belong to strangers.
+	// jobs, which get only pointers from OCluster too, and whose repositories belong to strangers.
 	TriesLFSFiles
 	// NeedsLFSFilesIfInstalled allows pointers on a worker without git-lfs. It is for 0.12.0, whose leader does not
 	// say which jobs are OCluster's.

@@ -80,7 +80,7 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: "+
 				"delete it here, and use worker.cap", file, kind)
 		}
-		teams := o.Teams.decide(o.Worker.Capability, setup.Machine{Root: "/"}.IsNewWorker())
+		teams := o.Teams.resolveFor(o.Worker.Capability, setup.Machine{Root: "/"}.IsNewWorker())
 		o.Worker.Teams = teams == TeamsOn
 		o.Worker.DeclinesTeams = teams == TeamsOff
 		check := func(m setup.Machine) error { return checkWorkerMachine(ctx, m, o.Worker, true) }

@@ -239,7 +239,7 @@ func (in *installer) describeOlderPackage() string {
 
 // preparePackageOrProgram uploads the package given with --package, or else the package that the
 // other machines were set up with. If that package is unavailable, it uploads the running program
-// and returns a warning. That is not an error, because --package has always been optional.
+// and returns a warning. That is not an error, because scripts leave --package out.
 func (in *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
 	remembered := in.dir.listPackages(in.plan)
 	var whyNoPackage error

@@ -32,7 +32,7 @@ func (in *installer) decideTeams(m *sshMachine, pool capability.Capability) Team
 	if !isMarked && (in.plan.Teams || inheritsTeams) {
 		return TeamsOn
 	}
-	return in.Teams.decide(pool, m.becomesWorker())
+	return in.Teams.resolveFor(pool, m.becomesWorker())
 }
 
 // warnOfLostTeams warns if the pool's mark denies teams to a new worker, although another worker has them.

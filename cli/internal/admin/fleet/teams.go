@@ -20,9 +20,9 @@ const (
 	TeamsOff
 )
 
-// decide returns the flag with the mark of the worker's capability applied. TeamsNotGiven then means that the
+// resolveFor returns the flag with the mark of the worker's capability applied. TeamsNotGiven then means that the
 // machine keeps what it has. Without a mark, --teams=false takes teams from no machine.
-func (f TeamsFlag) decide(c capability.Capability, isNewWorker bool) TeamsFlag {
+func (f TeamsFlag) resolveFor(c capability.Capability, isNewWorker bool) TeamsFlag {
 	hasTeams, isMarked := capfile.ReadTeamsMark(c)
 	switch {
 	case f == TeamsNotGiven && hasTeams && isNewWorker:

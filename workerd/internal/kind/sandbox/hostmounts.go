@@ -32,12 +32,12 @@ func ParseHostMounts(texts []string) (mounts []HostMount, _ error) {
 		}
 		m := HostMount{filepath.Clean(source), filepath.Clean(target)}
 		for _, own := range ownMounts {
-			if overlaps(m.Target, own) {
+			if arePathsNested(m.Target, own) {
 				return nil, fmt.Errorf("--container-mount %s: containers need %s for themselves: give HOST:PATH with another path", text, own)
 			}
 		}
 		for _, other := range mounts {
-			if overlaps(m.Target, other.Target) {
+			if arePathsNested(m.Target, other.Target) {
 				return nil, fmt.Errorf("--container-mount %s overlaps the mount at %s: give HOST:PATH with another path", text, other.Target)
 			}
 		}
@@ -46,8 +46,8 @@ func ParseHostMounts(texts []string) (mounts []HostMount, _ error) {
 	return mounts, nil
 }
 
-// overlaps reports whether one of two clean paths is the other, or lies in it.
-func overlaps(a, b string) bool {
+// arePathsNested reports whether one of two clean paths is the other, or lies in it.
+func arePathsNested(a, b string) bool {
 	a, b = strings.TrimSuffix(a, "/")+"/", strings.TrimSuffix(b, "/")+"/"
 	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
 }
@@ -95,7 +95,7 @@ func (h *HostMounts) listBinds() (binds []container.Bind, _ error) {
 func (h *HostMounts) resolveSource(m HostMount) (string, error) {
 	source := resolveLinks(m.Source)
 	for path, what := range h.Private {
-		if overlaps(source, resolveLinks(path)) {
+		if arePathsNested(source, resolveLinks(path)) {
 			return "", fmt.Errorf("--container-mount %s would show jobs %s (%s): mount only the files that they need", m.Source, what, path)
 		}
 	}
