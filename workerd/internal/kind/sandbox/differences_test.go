@@ -52,7 +52,7 @@ var differences = []difference{
 	{probes: "image-variable image-file-capability rename-image-directory", places: []string{hostJob},
 		reason: "A host job has no image."},
 	{probes: "interfaces hostname-file mount-table shm-size tmp", places: []string{hostJob}, varies: true,
-		reason: "A host job uses the machine's network, `/etc`, `/dev/shm` and `/tmp`."},
+		reason: "A host job uses the machine's network and `/etc`, and without the protection `tmp` also `/dev/shm` and `/tmp`."},
 }
 
 func TestManualListsTheDifferences(t *testing.T) {
