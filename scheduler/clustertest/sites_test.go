@@ -159,7 +159,7 @@ func TestSitesGetEachFileOnceAndSurviveALoss(t *testing.T) {
 	c.Wait("the log to be complete without site b", func() bool { return jobAt(c.Cluster, proof.Job).Attempts[0].Log != nil })
 }
 
-// BenchmarkSites measures the figures for three sites in docs/performance.md.
+// BenchmarkSites measures the traffic between three sites.
 func BenchmarkSites(b *testing.B) {
 	const size, slowLinkRate, sessions = 16_000_000, 10e6 / 8, 50
 	for _, layout := range []struct{ nodes, voters int }{{3, 3}, {5, 3}, {5, 5}} {
