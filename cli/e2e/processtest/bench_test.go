@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local/bench"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/workerd/dockertest"
 )
 
@@ -51,6 +53,26 @@ func TestEveryBenchSection(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestQueueBenchFollowsTheLogStore(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	t.Parallel()
+	for flags, want := range map[string]string{"": raftnode.DefaultLogStore, "--log-store wal": raftnode.WAL} {
+		dir := t.TempDir()
+		args := append(strings.Fields("bench --only queue --smoke "+flags), "--dir", dir)
+		if out, err := exec.Command(weirtest.Program(t), args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		logs, err := filepath.Glob(filepath.Join(dir, "*", "n1", "log"))
+		if err != nil || len(logs) == 0 {
+			t.Fatalf("found no node's log in %s: %v", dir, err)
+		}
+		log, err := os.ReadFile(logs[0])
+		if err != nil || !strings.Contains(string(log), "store="+want) {
+			t.Errorf("with %q, want the store %s: %v\n%s", flags, want, err, log)
+		}
 	}
 }
 

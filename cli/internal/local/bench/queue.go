@@ -26,14 +26,19 @@ func (b *bench) measureQueue(ctx context.Context) error {
 		stores = []string{raftnode.DefaultLogStore}
 	}
 	for _, store := range stores {
-		if err := b.withRetries(ctx, func() error { return b.measureStoreQueue(ctx, store) }); err != nil {
+		prefix := ""
+		if len(stores) > 1 {
+			prefix = store + ": "
+		}
+		if err := b.withRetries(ctx, func() error { return b.measureStoreQueue(ctx, store, prefix) }); err != nil {
 			return fmt.Errorf("%s: %w", store, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) measureStoreQueue(ctx context.Context, store string) (err error) {
+// measureStoreQueue measures one log store. The names of its figures begin with prefix.
+func (b *bench) measureStoreQueue(ctx context.Context, store, prefix string) (err error) {
 	// The long timeouts of the wan profile avoid elections, which are not measured here.
 	raw, err := b.startRawCluster(ctx, "queue-"+store, store, "fsm", "wan")
 	if err != nil {
@@ -50,24 +55,24 @@ func (b *bench) measureStoreQueue(ctx context.Context, store string) (err error)
 		return err
 	}
 	jobs := b.fullOrQuick(1_000_000, 100_000)
-	if err := b.measureQueueMemory(ctx, store, leader, p, jobs); err != nil {
+	if err := b.measureQueueMemory(ctx, prefix, leader, p, jobs); err != nil {
 		return err
 	}
 	quiet, err := p.submitSteadily(ctx, closeAfter(ctx, time.Duration(b.fullOrQuick(15, 5))*time.Second))
 	if err != nil {
 		return err
 	}
-	if err := b.measureSnapshotPause(ctx, store, raw, p, quiet); err != nil {
+	if err := b.measureSnapshotPause(ctx, prefix, raw, p, quiet); err != nil {
 		return err
 	}
-	if err := b.measureRestart(ctx, store, raw); err != nil {
+	if err := b.measureRestart(ctx, prefix, raw); err != nil {
 		return err
 	}
-	return b.measureTrim(ctx, store, p)
+	return b.measureTrim(ctx, prefix, p)
 }
 
 // measureQueueMemory queues the jobs and prints the memory that each takes.
-func (b *bench) measureQueueMemory(ctx context.Context, store string, leader *rawLeader, p *proposer, jobs int) error {
+func (b *bench) measureQueueMemory(ctx context.Context, prefix string, leader *rawLeader, p *proposer, jobs int) error {
 	before, err := leader.heapBytes(ctx)
 	if err != nil {
 		return err
@@ -81,7 +86,7 @@ func (b *bench) measureQueueMemory(ctx context.Context, store string, leader *ra
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostNumber(store+": a queued job in the state", (after-before)/float64(jobs), 1024, " B",
+	b.printFigure(atMostNumber(prefix+"a queued job in the state", (after-before)/float64(jobs), 1024, " B",
 		fmt.Sprintf("%d jobs, queued in %s; the heap grew to %.0f MB", jobs, formatDuration(took), after/(1<<20))))
 	return nil
 }
@@ -95,7 +100,7 @@ func closeAfter(ctx context.Context, d time.Duration) <-chan struct{} {
 
 // measureSnapshotPause compares the p99 of commits with and without snapshots. The nodes write
 // their snapshots one after the other.
-func (b *bench) measureSnapshotPause(ctx context.Context, store string, raw *local.Cluster, p *proposer, quiet sample) error {
+func (b *bench) measureSnapshotPause(ctx context.Context, prefix string, raw *local.Cluster, p *proposer, quiet sample) error {
 	done := make(chan struct{})
 	var took []time.Duration
 	g, gctx := errgroup.WithContext(ctx)
@@ -112,9 +117,9 @@ func (b *bench) measureSnapshotPause(ctx context.Context, store string, raw *loc
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostOf(store+": commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
+	b.printFigure(atMostOf(prefix+"commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
 		fmt.Sprintf("at 500/s; worst %s, without snapshots %s", formatDuration(during.max()), formatDuration(quiet.max()))))
-	b.printFigure(plainFigure(store+": a snapshot",
+	b.printFigure(plainFigure(prefix+"a snapshot",
 		float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
 	return nil
 }
@@ -152,7 +157,7 @@ func snapshotBytes(n *local.Node) (size int64, err error) {
 }
 
 // measureRestart measures how long a follower takes from its start until it has the state again.
-func (b *bench) measureRestart(ctx context.Context, store string, raw *local.Cluster) error {
+func (b *bench) measureRestart(ctx context.Context, prefix string, raw *local.Cluster) error {
 	leader, err := dialRawLeader(ctx, raw)
 	if err != nil {
 		return err
@@ -181,13 +186,13 @@ func (b *bench) measureRestart(ctx context.Context, store string, raw *local.Clu
 		return s.GetReady(), err
 	})
 	took := time.Since(began)
-	b.printFigure(plainFigure(store+": a node's restart from disk", took.Seconds(), "s", formatDuration(took),
+	b.printFigure(plainFigure(prefix+"a node's restart from disk", took.Seconds(), "s", formatDuration(took),
 		"until it has the state and follows the leader"))
 	return err
 }
 
 // measureTrim finishes all jobs and trims the pool to 100 of them, while other commits continue.
-func (b *bench) measureTrim(ctx context.Context, store string, p *proposer) error {
+func (b *bench) measureTrim(ctx context.Context, prefix string, p *proposer) error {
 	jobs := p.jobs
 	if err := p.cancelAllJobs(ctx); err != nil {
 		return err
@@ -203,7 +208,7 @@ func (b *bench) measureTrim(ctx context.Context, store string, p *proposer) erro
 	if err := errors.Join(err, g.Wait()); err != nil {
 		return err
 	}
-	b.printFigure(atMost(store+": worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
+	b.printFigure(atMost(prefix+"worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
 		fmt.Sprintf("%d jobs in %s; at 500/s, p99 %s", jobs-100, formatDuration(time.Since(began)), formatDuration(during.quantile(0.99)))))
 	return nil
 }
