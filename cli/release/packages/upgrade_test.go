@@ -163,6 +163,22 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 	}
 }
 
+// In a cluster that runs the package, a machine without a package manager gets the running program.
+func TestSetupUpgradeWithoutPackageManager(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1")
+	c.named["w1"].run("rm /usr/bin/apt-get")
+	c.own.expect(oldProgram+" setup ssh admin@n1 --worker admin@n1 --package "+oldPackage, 0, "The cluster works")
+	c.own.expect(oldProgram+" setup ssh --worker admin@w1", 0, "it has neither apt-get nor dnf")
+
+	c.own.expect(goBack+" --yes", 2, "run the weir of that release")
+	c.checkRuns(oldVersion, "n1", "w1")
+	c.own.expect(upgradePackage+" --yes", 0, "The cluster runs 1.3.0: 1 node and 2 workers")
+	c.checkRuns("1.3.0", "n1", "w1")
+	c.named["n1"].expect("dpkg-query --show weir", 0, "1.3.0")
+	c.named["w1"].expect("/usr/local/bin/weir.previous --version", 0, "weir "+oldVersion+" ")
+}
+
 // A cluster directory from release 0.4.0 records neither the workers' ssh logins nor a copy of the
 // package. weir setup must still be able to change that cluster.
 func TestSetupChangesToOldCluster(t *testing.T) {

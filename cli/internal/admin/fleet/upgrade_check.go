@@ -235,7 +235,8 @@ func (u *upgrader) checkOneRelease() error {
 	u.target = first.staged.New
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		if version := v.staged.New.Version; version != u.target.Version {
-			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release",
+			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release, "+
+				"and run the weir of that release if a machine has neither apt-get nor dnf",
 				first.login, ui.Clean(u.target.Version), v.login, ui.Clean(version))
 		}
 	}

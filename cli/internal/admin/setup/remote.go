@@ -178,7 +178,7 @@ func (r *Remote) Prepare(packages []string) (err error) {
 		return err
 	}
 	if _, err := r.shell.Run(r.program + " --version"); err != nil {
-		return fmt.Errorf("this weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
+		return fmt.Errorf("this weir does not run on its processor (%s) or system: %s: %w", r.arch, r.adviseOnProgram("give the right --package"), err)
 	}
 	if output, _ := r.shell.Run(r.program + " setup remote --protocol"); output != RemoteProtocol {
 		return errors.New("the package is of another release than this program: use both from one release")
@@ -204,6 +204,14 @@ func (r *Remote) NeedsProgram() bool { return !r.hasPackage && !r.KeepsProgram()
 
 // TakesPackages reports whether the machine has apt-get or dnf.
 func (r *Remote) TakesPackages() bool { return r.manager != "" }
+
+// adviseOnProgram returns advice that names --package, unless no package can help on this machine.
+func (r *Remote) adviseOnProgram(withPackage string) string {
+	if r.TakesPackages() {
+		return withPackage
+	}
+	return "install weir there by hand, since it has neither apt-get nor dnf"
+}
 
 // WillInstall reports whether Install will install weir. It is valid only after Prepare.
 func (r *Remote) WillInstall() bool { return r.program != r.installed }
@@ -256,8 +264,8 @@ func (r *Remote) copyProgram() error {
 	}
 	fits := isSameProcessor(own, r.arch) || isSameProcessor(own, r.packageArchs[0])
 	if runtime.GOOS != "linux" || !fits {
-		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: give a package for it with --package",
-			r.arch, runtime.GOOS, runtime.GOARCH)
+		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: %s",
+			r.arch, runtime.GOOS, runtime.GOARCH, r.adviseOnProgram("give a package for it with --package"))
 	}
 	self, err := os.Executable()
 	if err != nil {

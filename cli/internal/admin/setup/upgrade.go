@@ -78,9 +78,9 @@ func (r *Remote) TryUpgradeLock() (holder string, err error) {
 // StageUpgrade uploads the package that fits the machine, or else the running program, to the
 // remote shell's directory. programs are the executables that the machine's services start. The
 // kind of installation does not change: a machine without the package gets only the executable from
-// the package.
+// the package. A machine that cannot open packages always gets the running program.
 func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err error) {
-	if len(packages) > 0 {
+	if len(packages) > 0 && r.TakesPackages() {
 		err = r.unpackPackage(packages)
 	} else {
 		err = r.copyProgram()
@@ -89,7 +89,7 @@ func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err erro
 		return nil, err
 	}
 	if _, err := r.shell.Run("./weir --version"); err != nil {
-		return nil, fmt.Errorf("the new weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
+		return nil, fmt.Errorf("the new weir does not run on its processor (%s) or system: %s: %w", r.arch, r.adviseOnProgram("give the right --package"), err)
 	}
 	u = &Upgrade{UsesPlain: slices.Contains(programs, PlainProgram)}
 	if u.New, err = r.readBuild("weir"); err != nil {
@@ -120,7 +120,7 @@ func (r *Remote) decideOnPackage(u *Upgrade, isNeeded bool) error {
 	}
 	installed, err := r.readBuild(PackagedProgram)
 	if err == nil && installed.Sum != u.New.Sum {
-		err = fmt.Errorf("it runs the package's %s: give the new package with --package", PackagedProgram)
+		err = fmt.Errorf("it runs the package's %s: %s", PackagedProgram, r.adviseOnProgram("give the new package with --package"))
 	}
 	return err
 }
