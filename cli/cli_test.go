@@ -85,6 +85,9 @@ func TestHelpOfEveryCommand(t *testing.T) {
 			if utf8.RuneCountInString(line) > 80 {
 				t.Errorf("%s: a line of more than 80 characters: %s", c.CommandPath(), line)
 			}
+			if strings.Contains(line, "[=true|false]") {
+				t.Errorf("%s: a switch is listed with values: %s", c.CommandPath(), line)
+			}
 		}
 		for _, s := range FlagSections(c) {
 			n := 0

@@ -25,7 +25,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 			"An empty --image, --platform, --prepare, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --dry-run\n" +
-			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
+			"  weir run --image golang:1.27 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
 		RunE: func(c *cobra.Command, args []string) error { return submit.Run(c, e, &o, args) },
 	}

@@ -22,7 +22,7 @@ func newSubmit(e *cmdenv.Env) *cobra.Command {
 			"  weir submit --pool linux --repo $REPO --commit $SHA -- make\n" +
 			"  weir submit --pool linux --upload . --cache '~/.cache' \\\n" +
 			"    --artifact bin/app --download out -- make\n" +
-			"  weir submit --pool linux --repo $REPO --commit $SHA --image golang:1.26 \\\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA --image golang:1.27 \\\n" +
 			"    -- go vet ./...\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA --obuilder app.spec\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA --dockerfile Dockerfile \\\n" +

@@ -43,8 +43,8 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	c.InitDefaultVersionFlag()
 	own := c.LocalFlags()
 	inherited := c.InheritedFlags()
-	cmdline.UncheckValues(own)
-	cmdline.UncheckValues(inherited)
+	cmdline.PrepareForHelp(own)
+	cmdline.PrepareForHelp(inherited)
 	own.SortFlags, inherited.SortFlags = false, false
 	placed := map[string]bool{"help": true}
 	if text := c.Annotations[sectionsKey]; text != "" {

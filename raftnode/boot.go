@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
@@ -269,7 +269,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	cluster := n.promisedCluster // reuse the cluster id of an earlier attempt
 	n.mu.Unlock()
 	if cluster == "" {
-		cluster = ClusterID(uuid.NewString())
+		cluster = ClusterID(uuid.New().String())
 	}
 	if err := n.acceptClaim(cluster); err != nil {
 		return err

@@ -97,7 +97,7 @@ func TestInstalledFromAGitURL(t *testing.T) {
 	}
 	other := filepath.Join(u.dir, "other")
 	for name, text := range map[string]string{
-		"go.mod": "module example.org/other\n\ngo 1.26.0\n\nrequire " + modulePath + " v1.0.0\n",
+		"go.mod": "module example.org/other\n\ngo 1.27.0\n\nrequire " + modulePath + " v1.0.0\n",
 		"main.go": `package main
 
 import (

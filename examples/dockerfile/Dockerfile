@@ -1,6 +1,6 @@
 # Builds weir, or another program in this repository. GOPROXY and GOSUMDB come from the
 # worker's --pass-env, if it sets them.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 ARG PROGRAM=./cli/weir
 WORKDIR /src
 COPY . .

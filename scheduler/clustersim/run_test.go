@@ -4,7 +4,6 @@ package clustersim
 
 import (
 	"cmp"
-	crand "crypto/rand"
 	"flag"
 	"fmt"
 	"math/rand"
@@ -21,8 +20,6 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -118,7 +115,6 @@ func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) c
 // playInBubble runs play as the director. The process ends in world.finish.
 func playInBubble(t *testing.T, seed uint64, play func(seed uint64, dir string)) {
 	cryptotest.SetGlobalRandom(t, seed)
-	uuid.SetRand(crand.Reader)
 	//lint:ignore SA1019 hashicorp/raft takes its timeouts from the global source
 	rand.Seed(int64(seed))
 	go watchForStoppedClock()

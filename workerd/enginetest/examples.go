@@ -19,7 +19,7 @@ import (
 // 5432.
 func PushExampleImages(t testing.TB, host string) {
 	t.Helper()
-	PushBusyboxWith(t, host+"/golang:1.26", []fetchtest.Entry{fetchtest.File("bin/make", "#!/bin/sh\nexec sh build.sh\n", 0o755)})
+	PushBusyboxWith(t, host+"/golang:1.27", []fetchtest.Entry{fetchtest.File("bin/make", "#!/bin/sh\nexec sh build.sh\n", 0o755)})
 	postgres, err := mutate.Config(Busybox(t), v1.Config{
 		Env: []string{"PATH=/bin"}, Cmd: []string{"busybox", "httpd", "-f", "-p", "5432"}, ExposedPorts: map[string]struct{}{"5432/tcp": {}},
 	})

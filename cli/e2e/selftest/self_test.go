@@ -107,7 +107,7 @@ func commandOutput(t *testing.T, program string, args ...string) string {
 	return strings.TrimSpace(weirtest.MustRun(t, exec.Command(program, args...)))
 }
 
-// serveGolang runs a registry with an image library/golang:1.26, built from Debian and this
+// serveGolang runs a registry with an image library/golang:1.27, built from Debian and this
 // machine's Go. It returns the registry's address.
 func serveGolang(t *testing.T) (host string) {
 	t.Helper()
@@ -131,7 +131,7 @@ func serveGolang(t *testing.T) (host string) {
 		testenv.Must(t, err)
 	}
 	blobs := registry.WithBlobHandler(registry.NewDiskBlobHandler(t.TempDir()))
-	return enginetest.ServeImages(t, map[string]v1.Image{"library/golang:1.26": img}, blobs)
+	return enginetest.ServeImages(t, map[string]v1.Image{"library/golang:1.27": img}, blobs)
 }
 
 // serveModules runs a Go module proxy that serves this machine's module cache, and returns its URL.

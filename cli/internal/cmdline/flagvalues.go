@@ -49,13 +49,19 @@ func CheckAllValues(c *cobra.Command, warnings io.Writer) {
 	}
 }
 
-// UncheckValues unwraps the flags' values. The help needs the original types to decide which
+// PrepareForHelp unwraps the flags' values. The help needs the original types to decide which
 // defaults to show.
-func UncheckValues(fs *pflag.FlagSet) {
+func PrepareForHelp(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		f.Value = UnwrapValue(f.Value)
+		if _, isSwitch := f.Value.(interface{ IsBoolFlag() bool }); isSwitch {
+			f.Value = plainSwitch{f.Value}
+		}
 	})
 }
+
+// plainSwitch hides the method IsBoolFlag, for which pflag's help adds "[=true|false]" to a flag's name.
+type plainSwitch struct{ pflag.Value }
 
 // UnwrapValue returns the value behind a checkedValue.
 func UnwrapValue(v pflag.Value) pflag.Value {
@@ -106,7 +112,7 @@ func (v *checkedValue) setNormalized(text string) error {
 		}
 	}
 	err := v.Value.Set(strings.Join(items, ","))
-	if bad, ok := errors.AsType[*strconv.NumError](err); ok {
+	if bad, ok := errors.AsType[*strconv.NumError](err); ok { // pflag explains this only for single numbers
 		return fmt.Errorf("%q is not a number that this flag accepts: write digits without a unit", bad.Num)
 	}
 	return err

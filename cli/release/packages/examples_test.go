@@ -31,7 +31,7 @@ const exampleServer = "127.0.0.1:5000"
 const exampleProject = `git init -q app; cd app
 printf 'test:\n\tsh build.sh\n' >Makefile; touch requirements.txt
 echo 'mkdir -p bin; printf "#!/bin/sh\necho self-test passed\n" >bin/app; chmod +x bin/app; echo "<testsuite/>" >junit.xml' >build.sh
-echo '((from ` + exampleServer + `/golang:1.26) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >app.spec
+echo '((from ` + exampleServer + `/golang:1.27) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >app.spec
 git add .; git -c user.name=a -c user.email=a@example.org commit -qm first; git rev-parse HEAD`
 
 // toolchains is a script that installs stubs for the examples' compilers and package managers,
@@ -53,7 +53,7 @@ func checkJobExamples(own, worker *machine) {
 		export WEIR_CAPABILITY=ci.cap WEIR_POOL=linux REPO=http://%s/app/.git SHA=%s CI_PIPELINE_ID=1 CI_JOB_NAME=test
 		WEIR_REPO=$REPO WEIR_COMMIT=$SHA
 		`, exampleServer, commit)
-	own.expect(prefix+"weir submit --image "+exampleServer+"/golang:1.26 -- true", 1, "registry-logins-for")
+	own.expect(prefix+"weir submit --image "+exampleServer+"/golang:1.27 -- true", 1, "registry-logins-for")
 	worker.run("sed -i 's/^# registry-logins-for/registry-logins-for/' /etc/weir/worker.yaml; systemctl restart weir-worker")
 
 	local := strings.NewReplacer("\\\n", " ", "https://git.example.org/app.git", "$REPO",

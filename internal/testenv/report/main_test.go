@@ -32,7 +32,7 @@ func TestReportOfRealRuns(t *testing.T) {
 			}
 			dir := t.TempDir()
 			for file, text := range map[string]string{
-				"go.mod":    "module example\ngo 1.26\n",
+				"go.mod":    "module example\ngo 1.27\n",
 				"a_test.go": "package example\nimport \"testing\"\nfunc TestA(t *testing.T) { " + c.body + " }\n",
 			} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {

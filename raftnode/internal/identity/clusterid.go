@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // ClusterID is a UUID that is generated when the cluster is created. After a recovery from a lost
@@ -35,12 +34,13 @@ func RecoveryCount(c ClusterID) int {
 
 // IsValid reports whether c is a UUID, with or without a recovery suffix.
 func IsValid(c ClusterID) bool {
-	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || RecoveryCount(c) > 0)
+	_, err := uuid.Parse(c.Origin())
+	return err == nil && (string(c) == c.Origin() || RecoveryCount(c) > 0)
 }
 
 // AfterRecovery returns the cluster's id after one more recovery, on the given node.
 func AfterRecovery(c ClusterID, node NodeID, kept LogEnd) ClusterID {
-	return ClusterID(fmt.Sprintf("%s.%d-%.8s%.8s-%d-%d", c.Origin(), RecoveryCount(c)+1, uuid.NewString(), node, kept.Term, kept.Index))
+	return ClusterID(fmt.Sprintf("%s.%d-%.8s%.8s-%d-%d", c.Origin(), RecoveryCount(c)+1, uuid.New().String(), node, kept.Term, kept.Index))
 }
 
 // RecoveredOn reports whether the cluster's last recovery was made on the given node, and how much of the log it kept.

@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
@@ -78,7 +77,7 @@ func (d *dataDir) nodeID(hasState bool) (identity.NodeID, error) {
 		return "", fmt.Errorf("%s is missing, but the directory has a node's data: restore the file, or %s",
 			filepath.Join(d.path, nodeIDFile), ResetHint)
 	}
-	id = uuid.NewString()
+	id = uuid.New().String()
 	return identity.NodeID(id), d.writeLine(nodeIDFile, id)
 }
 

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
@@ -168,7 +168,7 @@ func (s *Store) resolveIDs() error {
 		return errors.Join(err, fmt.Errorf("%s is missing, but the directory has a node's data: copy the file from another node of the cluster",
 			filepath.Join(s.config.DataDir, clusterIDFile)))
 	}
-	s.ClusterID = identity.ClusterID(uuid.NewString())
+	s.ClusterID = identity.ClusterID(uuid.New().String())
 	return s.dir.setClusterID(s.ClusterID)
 }
 
@@ -188,7 +188,7 @@ func (s *Store) dropIDOfLostData() error {
 		return nil
 	}
 	s.config.Logger.Warn("this node's Raft data is gone: it joins as a new node, and copies the data from the others", "dir", s.dir.path)
-	return s.dir.writeLine(nodeIDFile, uuid.NewString())
+	return s.dir.writeLine(nodeIDFile, uuid.New().String())
 }
 
 // Close releases the directory. Close Config.Stopping first, so that no write is still being retried.
