@@ -68,9 +68,9 @@ var (
 // removes shell syntax first.
 func expandAlternatives(line string) []string {
 	lines := []string{""}
-	for _, word := range strings.Fields(shellRest.ReplaceAllString(template.ReplaceAllString(line, "X"), "")) {
+	for word := range strings.FieldsSeq(shellRest.ReplaceAllString(template.ReplaceAllString(line, "X"), "")) {
 		var next []string
-		for _, one := range strings.Split(word, "|") {
+		for one := range strings.SplitSeq(word, "|") {
 			for _, l := range lines {
 				next = append(next, strings.TrimSpace(l+" "+one))
 			}

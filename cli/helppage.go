@@ -50,7 +50,7 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	if text := c.Annotations[sectionsKey]; text != "" {
 		for pair := range slices.Chunk(strings.Split(text, "\n"), 2) {
 			s := FlagSection{pair[0], cmdline.NewFlagSet()}
-			for _, name := range strings.Fields(pair[1]) {
+			for name := range strings.FieldsSeq(pair[1]) {
 				if !placed[name] {
 					s.Flags.AddFlag(c.Flag(name))
 					placed[name] = true

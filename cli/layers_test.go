@@ -69,7 +69,7 @@ func TestImportsPointDown(t *testing.T) {
 			continue
 		}
 		seen++
-		for _, imported := range strings.Fields(imports) {
+		for imported := range strings.FieldsSeq(imports) {
 			other, ours := folderOf(imported)
 			if ours && other != "internal" && !slices.Contains(allowedImports[folder], other) {
 				t.Errorf("%s imports %s: %s may import %v only", path, imported, folder, allowedImports[folder])

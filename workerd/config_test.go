@@ -100,7 +100,7 @@ func TestLayers(t *testing.T) {
 	for _, pkg := range []string{"workerd", "proto/client"} {
 		out, err := exec.Command("go", "list", "-deps", "github.com/weirbuild/weir/"+pkg).Output()
 		testenv.Must(t, err)
-		for _, dep := range strings.Fields(string(out)) {
+		for dep := range strings.FieldsSeq(string(out)) {
 			for _, layer := range []string{"fsm", "raftnode", "scheduler", "cli"} {
 				top := "github.com/weirbuild/weir/" + layer
 				if dep == top || strings.HasPrefix(dep, top+"/") {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -48,10 +49,8 @@ func (b *fixture) startProcess() (*process, *pb.WorkerHello) {
 func (b *fixture) begun(lease uint64) {
 	b.t.Helper()
 	for m := range b.Ups {
-		for _, l := range m.Started {
-			if l == lease {
-				return
-			}
+		if slices.Contains(m.Started, lease) {
+			return
 		}
 	}
 }

@@ -120,7 +120,7 @@ func TestIdentityIsExact(t *testing.T) {
 		"weir://role/client weir://role/node weir://name/x": {true, "x"},
 	} {
 		cert := &x509.Certificate{}
-		for _, part := range strings.Fields(text) {
+		for part := range strings.FieldsSeq(text) {
 			u, err := url.Parse(part)
 			if err != nil {
 				t.Fatal(err)

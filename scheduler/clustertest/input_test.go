@@ -92,7 +92,7 @@ func TestBadRequests(t *testing.T) {
 		"large spec":     {send(func(r *pb.SubmitRequest) { r.Spec.GetCommand().Argv[1] = strings.Repeat("x", 200<<10) }), reason.Invalid, "131072"},
 		"zero rate":      {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(0)})), reason.Invalid, "rate"},
 		"negative rate":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
-		"no number rate": {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
+		"no number rate": {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: new(math.NaN())})), reason.Invalid, "rate"},
 		"pools, no cap":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
 		"negative limit": {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})),
 			reason.Invalid, "keep_jobs"},

@@ -109,13 +109,13 @@ func (a *arguments) takeConcurrency(name string) *pb.Concurrency {
 	if text == "" {
 		return nil
 	}
-	cut := strings.LastIndexByte(text, '=')
-	n, err := strconv.ParseUint(text[cut+1:], 10, 31)
-	if cut < 1 || err != nil || n == 0 {
+	key, number, _ := strings.CutLast(text, "=")
+	n, err := strconv.ParseUint(number, 10, 31)
+	if key == "" || err != nil || n == 0 {
 		a.setError("%s=%s: want %s=KEY=N", name, text, name)
 		return nil
 	}
-	return &pb.Concurrency{Key: text[:cut], Most: uint32(n)}
+	return &pb.Concurrency{Key: key, Most: uint32(n)}
 }
 
 // takeOnOff reads name=on or name=off, and returns otherwise if neither is given.

@@ -93,7 +93,7 @@ func TestLimitedKeepsTheFirstBytes(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		next := executorFunc(func(_ context.Context, _ Task, out io.Writer) (*pb.Outcome, error) {
-			for _, w := range strings.Split(c.writes, "|") {
+			for w := range strings.SplitSeq(c.writes, "|") {
 				if n, err := out.Write([]byte(w)); n != len(w) || err != nil {
 					t.Errorf("write %q: %d, %v", w, n, err)
 				}

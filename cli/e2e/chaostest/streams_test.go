@@ -76,7 +76,7 @@ func (l *load) runStream(cl *client.Client, input []byte) {
 func (v *verdict) checkStreams() {
 	text, _ := os.ReadFile(v.w.Dir + "/account/streams") // the file is missing if no job with streams has started
 	starts := map[string]int{}
-	for _, job := range strings.Fields(string(text)) {
+	for job := range strings.FieldsSeq(string(text)) {
 		starts[job]++
 	}
 	for _, s := range v.load.streams {

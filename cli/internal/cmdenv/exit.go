@@ -109,9 +109,8 @@ func refusedOrDown(err error) int {
 
 // ErrorMessage is an error's text without the gRPC prefix.
 func ErrorMessage(err error) string {
-	var coded *CodedError
 	text := client.Message(err)
-	if errors.As(err, &coded) {
+	if _, ok := errors.AsType[*CodedError](err); ok {
 		text = err.Error()
 	}
 	return unknownMethod.ReplaceAllString(text, "the node's release is too old for this: upgrade the nodes (weir status shows their versions)")

@@ -3,6 +3,7 @@ package cmdline
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,9 +27,9 @@ func NameWrongArguments(c *cobra.Command) {
 		if required := RequiredArguments(c); len(args) < len(required) {
 			return missingArgumentError(c, required, args)
 		}
-		for n := len(args) - 1; n >= 0; n-- {
+		for n, arg := range slices.Backward(args) {
 			if check(c, args[:n]) == nil {
-				return cmdenv.UsageError("unexpected argument %q; %s", args[n], describeUsage(c))
+				return cmdenv.UsageError("unexpected argument %q; %s", arg, describeUsage(c))
 			}
 		}
 		return err

@@ -51,8 +51,7 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	job := &kinds.Submission{Spec: spec, Stdin: e.Stdin}
 	o.files.IncludeGit = o.files.Upload != "" && (o.kindOptions.UseIncludeGit() || o.files.GitScope.AllFiles)
 	if err := o.kindOptions.Describe(job, argv); err != nil {
-		var unread *kinds.ReadError // a file could not be read, which is no usage error
-		if errors.As(err, &unread) {
+		if _, ok := errors.AsType[*kinds.ReadError](err); ok { // a file could not be read, which is no usage error
 			return nil, err
 		}
 		return nil, cmdenv.UsageError("%w", err)
@@ -165,12 +164,12 @@ func ChoosePool(flag string) (string, error) {
 // addConcurrencyAndRetries adds the concurrency limit and the exit codes to retry.
 func (o *Options) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 	if o.concurrency != "" {
-		cut := strings.LastIndexByte(o.concurrency, '=')
-		limit, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
-		if cut < 1 || err != nil || limit == 0 {
+		key, number, _ := strings.CutLast(o.concurrency, "=")
+		limit, err := strconv.ParseUint(number, 10, 32)
+		if key == "" || err != nil || limit == 0 {
 			return cmdenv.UsageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
 		}
-		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(limit)}
+		spec.Concurrency = &pb.Concurrency{Key: key, Most: uint32(limit)}
 	}
 	if o.atMostOnce && len(o.retryExits) > 0 {
 		return cmdenv.UsageError("a job with --at-most-once is never repeated: leave out --retry-exit-codes")

@@ -244,8 +244,8 @@ func describeRequired(may Kind) string {
 		return "a node certificate (weir tls cert create)"
 	}
 	kinds := (may &^ Node).String()
-	if last := strings.LastIndex(kinds, ", "); last >= 0 {
-		kinds = kinds[:last] + " or " + kinds[last+len(", "):]
+	if others, last, ok := strings.CutLast(kinds, ", "); ok {
+		kinds = others + " or " + last
 	}
 	return fmt.Sprintf("a capability of kind %s (weir cap create)", kinds)
 }

@@ -156,7 +156,7 @@ func TestComesToRest(t *testing.T) {
 		text := "a0:leader"
 		for i := range r.IntN(8) {
 			text += fmt.Sprintf(" %c%d", "abcdn"[r.IntN(5)], i+1)
-			for _, word := range strings.Fields("voter voter voter voter standby standby demoted silent dead just unready preferred") {
+			for word := range strings.FieldsSeq("voter voter voter voter standby standby demoted silent dead just unready preferred") {
 				if r.IntN(6) == 0 {
 					text += ":" + word
 				}

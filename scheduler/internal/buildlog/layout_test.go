@@ -14,7 +14,7 @@ import (
 // id.
 func layoutOfSites(voters, silent string) layout {
 	l := layout{self: "a1", zones: zones.Map{"a1": "a"}, quorum: len(strings.Fields(voters))/2 + 1}
-	for _, id := range strings.Fields("a2 b1 b2 c1") {
+	for id := range strings.FieldsSeq("a2 b1 b2 c1") {
 		m := raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(id)}, Voter: strings.Contains(voters, id)}
 		if strings.Contains(silent, id) {
 			m.Health = raftnode.Silent
@@ -36,7 +36,7 @@ func TestReplicaTargetsFollowZones(t *testing.T) {
 		{"a1 a2 b1", "b1 b2 c1", "", "[a2 b1]"},
 	} {
 		failedAt := map[raftnode.NodeID]time.Time{}
-		for _, id := range strings.Fields(c.failed) {
+		for id := range strings.FieldsSeq(c.failed) {
 			failedAt[raftnode.NodeID(id)] = time.Unix(1, 0)
 		}
 		if got := fmt.Sprint(layoutOfSites(c.voters, c.silent).chooseReplicaTargets(nil, failedAt)); got != c.want {

@@ -112,8 +112,7 @@ func wantFile(t *testing.T, dir, name, content string) {
 // wantFailure checks that err is a *jobfault.Failure whose message contains the words.
 func wantFailure(t *testing.T, err error, words ...string) {
 	t.Helper()
-	var failure *jobfault.Failure
-	if !errors.As(err, &failure) {
+	if _, ok := errors.AsType[*jobfault.Failure](err); !ok {
 		t.Fatalf("got %v, want a Failure", err)
 	}
 	for _, w := range words {

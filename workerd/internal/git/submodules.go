@@ -83,17 +83,16 @@ func (c *clone) readGitmodules(ctx context.Context, commit string) (all []submod
 	for entry := range strings.SplitSeq(text, "\x00") {
 		key, value, hasValue := strings.Cut(entry, "\n")
 		key, ours := strings.CutPrefix(key, "submodule.")
-		dot := strings.LastIndex(key, ".")
-		if !ours || dot < 0 {
+		name, setting, hasName := strings.CutLast(key, ".")
+		if !ours || !hasName {
 			continue
 		}
-		name := key[:dot]
 		if _, known := at[name]; !known {
 			at[name] = len(all)
 			all = append(all, submodule{name: name})
 		}
 		m := &all[at[name]]
-		switch key[dot+1:] { // if a key appears twice, git submodule uses the last value
+		switch setting { // if a key appears twice, git submodule uses the last value
 		case "path":
 			m.path = value
 		case "url":

@@ -80,7 +80,7 @@ const (
 // newWorld has three nodes, of which n2 leads, and five workers: n3, w1, w2 and w3 are busy, and w4 is paused.
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, dir: clusterDir(t.TempDir()), level: featureLevels[oldBuild]}
-	for _, name := range strings.Fields("n1 n2 n3 w1 w2 w3 w4") {
+	for name := range strings.FieldsSeq("n1 n2 n3 w1 w2 w3 w4") {
 		cert := &x509.Certificate{NotAfter: time.Now().Add(365 * tlsdir.Day)}
 		m := &fakeMachine{name: name, installed: oldBuild, services: map[string]*fakeService{}, stored: cert, served: cert}
 		w.machines = append(w.machines, m)

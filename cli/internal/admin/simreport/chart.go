@@ -53,7 +53,7 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 		value func(sim.Sample) float64
 	}{
 		{fmt.Sprintf("Waiting jobs (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
-		{"Busy slots (percent)", charts.Ptr(100.0), func(s sim.Sample) float64 { return 100 * s.Busy }},
+		{"Busy slots (percent)", new(100.0), func(s sim.Sample) float64 { return 100 * s.Busy }},
 	} {
 		box := charts.NewBox(0, i*ChartHeight/2, ChartWidth, (i+1)*ChartHeight/2)
 		if err := p.Child(charts.PainterBoxOption(box)).LineChart(charts.LineChartOption{
@@ -62,8 +62,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 			Legend:     charts.LegendOption{SeriesNames: names, Offset: charts.OffsetRight},
 			Symbol:     charts.Symbol{Shape: charts.SymbolNone},
 			SeriesList: charts.NewSeriesListLine(chartSeries(runs, longest, every, part.value)),
-			XAxis:      charts.XAxisOption{Labels: chartTimeLabels(runs, longest, every), LabelCount: chartLabels, BoundaryGap: charts.Ptr(false)},
-			YAxis:      []charts.YAxisOption{{Min: charts.Ptr(0.0), Max: part.limit, LabelCount: 6}},
+			XAxis:      charts.XAxisOption{Labels: chartTimeLabels(runs, longest, every), LabelCount: chartLabels, BoundaryGap: new(false)},
+			YAxis:      []charts.YAxisOption{{Min: new(0.0), Max: part.limit, LabelCount: 6}},
 		}); err != nil {
 			return fmt.Errorf("draw the chart: %w", err)
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -213,9 +214,7 @@ func TestCancelledPull(t *testing.T) {
 			answer := httptest.NewRecorder()
 			next.ServeHTTP(answer, r)
 			if answer.Body.Len() < 1<<20 {
-				for key, values := range answer.Header() {
-					w.Header()[key] = values
-				}
+				maps.Copy(w.Header(), answer.Header())
 				w.WriteHeader(answer.Code)
 				_, _ = w.Write(answer.Body.Bytes()) // the client notices the missing bytes
 				return

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -48,9 +49,7 @@ func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Hand
 			answer := httptest.NewRecorder()
 			next.ServeHTTP(answer, r)
 			body := answer.Body.Bytes()
-			for key, values := range answer.Header() {
-				w.Header()[key] = values
-			}
+			maps.Copy(w.Header(), answer.Header())
 			if len(body) < 1<<20 {
 				w.WriteHeader(answer.Code)
 				_, _ = w.Write(body) // the client notices the missing bytes

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,9 +28,7 @@ func record(t testing.TB, vertices, logs []map[string]any) string {
 
 func vertex(id string, more map[string]any) map[string]any {
 	v := map[string]any{"digest": id, "name": "[1/2] RUN " + id, "started": time.Unix(1, 0)}
-	for key, value := range more {
-		v[key] = value
-	}
+	maps.Copy(v, more)
 	return v
 }
 
