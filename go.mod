@@ -4,6 +4,10 @@ go 1.27.0
 
 toolchain go1.27.5
 
+// On Windows and macOS, SSL_CERT_FILE must not replace the system's CAs: a worker that names
+// the CA of its git server there still has to reach S3.
+godebug x509sslcertoverrideplatform=0
+
 require (
 	charm.land/bubbletea/v2 v2.4.2
 	filippo.io/age v1.4.0 // announces that it will stop encrypting to X25519 keys, which proto/seal uses
