@@ -189,7 +189,7 @@ func TestDocumentOfAJob(t *testing.T) {
 	}
 	var out bytes.Buffer
 	testenv.Must(t, (ui.Document{W: &out, Line: true}).Print(job, nil))
-	want := `{"id":7,"pool":"linux","client":"a<b>\u001b\ufffd","spec":{"custom":{"kind":"k","payload":"aGk="},"urgent":false,` +
+	want := `{"id":7,"pool":"linux","client":"a<b>\u001b` + "\ufffd" + `","spec":{"custom":{"kind":"k","payload":"aGk="},"urgent":false,` +
 		`"time_limit_ms":1500,"labels":[],"retry_exit_codes":[],"cancel_on_disconnect":false,"pull":false,"artifacts":[],"inputs":[],"caches":[],"services":[],"require_artifacts":false,"streams":false,"joins_errors":false,"allow_shell":false,"forwards_ports":false,` +
 		`"at_most_once":false,"only_reads_caches":false,"secret_env":[]},"state":"succeeded",` +
 		`"outcome":{"kind":"succeeded","exit_code":0,"phases":[],"lacked_git_object":false,"unchanged_caches":[]},"submitted_at":"2026-03-01T09:30:00.250Z","cancel_requested":false,` +
