@@ -43,8 +43,8 @@ func loadAWSConfig() (awsConfig, error) {
 	parsed, err := ini.LoadSources(ini.LoadOptions{
 		AllowNestedValues: true, InsensitiveKeys: true, IgnoreInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true,
 	}, text)
-	if err != nil {
-		return c, fmt.Errorf("read the AWS settings in %s: %w", file, err)
+	if err != nil { // The parser's error quotes the line, which may hold a key.
+		return c, fmt.Errorf("read the AWS settings in %s: a line is malformed; look for a missing ] or closing quote", file)
 	}
 	for _, section := range parsed.Sections() {
 		name := strings.Join(strings.Fields(section.Name()), " ")

@@ -3,6 +3,7 @@ package s3
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -41,5 +42,15 @@ s3 =
 		if region, endpoint := config.region(), config.serviceEndpoint("s3"); region != c.region || endpoint != c.endpoint {
 			t.Errorf("profile %q has region %q and endpoint %q, want %q and %q", c.profile, region, endpoint, c.region, c.endpoint)
 		}
+	}
+}
+
+func TestBadAWSConfigShowsNoValue(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config")
+	t.Setenv("AWS_CONFIG_FILE", file)
+	testenv.Must(t, os.WriteFile(file, []byte("[default]\naws_session_token = `hunter2\n"), 0o600))
+	_, err := loadAWSConfig()
+	if err == nil || !strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("want an error that names the file, but not the token; got %v", err)
 	}
 }
