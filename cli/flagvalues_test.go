@@ -57,8 +57,8 @@ func TestCommandLineValues(t *testing.T) {
 		"worker --step-memory 4096":                       "as in 4096MiB",
 		"worker --dockerfile-memory 4KiB":                 "at least 6MiB",
 		"obuilder build x --memory 512":                   "as in 512MiB",
-		"worker --slots x":                                "must be an integer",
-		"job rerun --exit-code 1,x":                       "is not a number",
+		"worker --slots x":                                "is not a number",
+		"job rerun --exit-code 1,x":                       `"x" is not a number`,
 		"submit --pool p --image i --pull always -- make": "would become the command",
 		"server --gossip=maybe":                           "write true",
 	} {

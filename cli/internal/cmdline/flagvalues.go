@@ -112,11 +112,17 @@ func (v *checkedValue) setNormalized(text string) error {
 		}
 	}
 	err := v.Value.Set(strings.Join(items, ","))
-	if bad, ok := errors.AsType[*strconv.NumError](err); ok { // pflag explains this only for single numbers
-		return fmt.Errorf("%q is not a number that this flag accepts: write digits without a unit", bad.Num)
+	if err == nil || !slices.Contains(numberTypes, itemType) {
+		return err
 	}
-	return err
+	if bad, ok := errors.AsType[*strconv.NumError](err); ok { // it names the item of a list
+		text = bad.Num
+	}
+	return fmt.Errorf("%q is not a number that this flag accepts: write digits without a unit", text)
 }
+
+// numberTypes are the names of pflag's types for numbers.
+var numberTypes = []string{"int", "int32", "int64", "uint", "uint32", "uint64", "float64"}
 
 // IsRepeatable reports whether a flag collects all the values that it is given.
 func IsRepeatable(v pflag.Value) bool {
@@ -133,7 +139,8 @@ func normalizeValue(flagType, text string) (string, error) {
 	case "duration":
 		d, err := duration.Parse(text)
 		return d.String(), err
-	case "int", "int32", "int64", "uint", "uint32", "uint64", "float64":
+	}
+	if slices.Contains(numberTypes, flagType) {
 		return strings.TrimSpace(text), nil
 	}
 	return text, nil
