@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -85,5 +86,5 @@ func (j *Job) CacheBranch() string {
 	if j.About.GetCacheBranch() == "" {
 		return ""
 	}
-	return fmt.Sprintf("%q in %q", j.About.CacheBranch, j.About.Checkout.GetRepository())
+	return stablefmt.Sprintf("%q in %q", j.About.CacheBranch, j.About.Checkout.GetRepository())
 }

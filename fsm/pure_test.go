@@ -18,7 +18,7 @@ var allowedImports = []string{
 	"github.com/tidwall/btree", "google.golang.org/protobuf/encoding/protowire", "google.golang.org/protobuf/proto",
 	"google.golang.org/protobuf/reflect/protoreflect",
 	"github.com/weirbuild/weir/internal/bytesize", "github.com/weirbuild/weir/internal/protocol/cachename", "github.com/weirbuild/weir/internal/text/plural",
-	"github.com/weirbuild/weir/internal/protocol/release",
+	"github.com/weirbuild/weir/internal/protocol/release", "github.com/weirbuild/weir/internal/text/stablefmt",
 	"github.com/weirbuild/weir/proto/logpack", "github.com/weirbuild/weir/proto/pb", "github.com/weirbuild/weir/proto/reason",
 }
 

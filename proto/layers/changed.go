@@ -2,8 +2,8 @@ package layers
 
 import (
 	"crypto/sha256"
-	"fmt"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/internal/tree"
 )
 
@@ -20,7 +20,7 @@ func DigestContents(uploaded []tree.File, find func(name string) *tree.File) []b
 	for i := range uploaded {
 		if name := uploaded[i].Name; HasContent(&uploaded[i]) && !tree.IsInGit(name) {
 			if now := find(name); HasContent(now) {
-				fmt.Fprintf(sum, "%q %d %x\n", name, now.Type, now.Digest[:])
+				sum.Write(stablefmt.Appendf(nil, "%q %d %x\n", name, now.Type, now.Digest[:]))
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -35,7 +36,7 @@ type Report struct {
 
 // IdentifyArtifact returns a short text that stands for an artifact's name, mode and content.
 func IdentifyArtifact(e *bundle.Entry, content tree.Digest) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %o %x", e.Name, uint32(e.Mode), content[:]))
+	sum := sha256.Sum256(stablefmt.Appendf(nil, "%q %o %x", e.Name, uint32(e.Mode), content[:]))
 	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
@@ -52,11 +53,11 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	for _, selection := range selections {
 		h := &selectionHash{Selection: selection, sum: sha256.New()}
 		// Hash the URL too, because it determines where submodules and Git LFS files come from.
-		fmt.Fprintf(h.sum, "1 %q %t %q %q\n", r.URL, s.lfs, selection.Path, selection.Exclude)
+		h.sum.Write(stablefmt.Appendf(nil, "1 %q %t %q %q\n", r.URL, s.lfs, selection.Path, selection.Exclude))
 		if len(r.Commits) > 1 {
 			// Hash the commits of a merge instead of its tree. The tree is not known yet, because
 			// only a real merge takes attributes and submodules into account.
-			fmt.Fprintf(h.sum, "merge %q\n", r.Commits)
+			h.sum.Write(stablefmt.Appendf(nil, "merge %q\n", r.Commits))
 		}
 		if r.NoSubmodules {
 			fmt.Fprintln(h.sum, "no submodules")
@@ -82,7 +83,7 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 		found.Selections[i] = hex.EncodeToString(h.sum.Sum(nil))
 	}
 	if len(selections) > 0 {
-		found.Checkout = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %t %q", r.Commits, r.NoSubmodules, reader.clones)))
+		found.Checkout = fmt.Sprintf("%x", sha256.Sum256(stablefmt.Appendf(nil, "%q %t %q", r.Commits, r.NoSubmodules, reader.clones)))
 	}
 	return found, nil
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
@@ -43,7 +44,7 @@ const (
 func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	switch {
 	case r.Client.Credentials != nil && (r.login == nil || isSameServer(r.login.url, r.URL)):
-		return jobRights, fmt.Sprintf("\njob %q", r.Client.Scope)
+		return jobRights, stablefmt.Sprintf("\njob %q", r.Client.Scope)
 	case s.clients.Includes(r.Client.Name):
 		return workerRights, ""
 	case s.clients == nil:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
@@ -48,7 +49,7 @@ func (a *Attempt) keptKey(job uint64) dirstore.Key {
 	spec := a.grant.Spec
 	// drop the digest, which only the reopening job's spec adds
 	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@")
-	return caches.OwnKey(a.grant, fmt.Sprintf("directory of %s job %d of %s in %q as %q",
+	return caches.OwnKey(a.grant, stablefmt.Sprintf("directory of %s job %d of %s in %q as %q",
 		jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
 

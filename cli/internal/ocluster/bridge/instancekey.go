@@ -9,11 +9,11 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
-	"fmt"
 	"strings"
 
 	"golang.org/x/mod/semver"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -96,7 +96,7 @@ func (q *queue) deriveInstanceKey() []byte { return q.deriveSecret("instance key
 
 // deriveSecret returns an HMAC that is specific to the gateway's key, this worker and a purpose.
 func (q *queue) deriveSecret(purpose string, data []byte) []byte {
-	return q.bridge.Key.DeriveSecret(fmt.Sprintf("%s %q %x", purpose, q.workerKey(), data))
+	return q.bridge.Key.DeriveSecret(stablefmt.Sprintf("%s %q %x", purpose, q.workerKey(), data))
 }
 
 // encryptKey uses the SIV construction, since a label has no room for a nonce: the key's authentication

@@ -23,6 +23,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/sys/osfile"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -88,7 +89,7 @@ func describeStep(spec *pb.JobSpec, prepare string) stepRecord {
 		variables = append(variables, v.Name+"="+v.Value)
 	}
 	slices.Sort(variables)
-	invocation := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", command.Argv, command.Dir, variables, prepare))
+	invocation := sha256.Sum256(stablefmt.Appendf(nil, "%q %q %q %q", command.Argv, command.Dir, variables, prepare))
 	step := stepRecord{Invocation: fmt.Sprintf("%x", invocation), CacheKey: spec.CacheKey, Caches: map[string]string{}}
 	for _, cache := range spec.Caches {
 		if dir, ok := kinds.FindCacheInCheckout(command, cache); ok {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/sys/bootid"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )
@@ -64,7 +65,7 @@ func updateAll(
 	}
 	var prefixes []byte
 	for _, r := range repositories {
-		prefixes = fmt.Appendf(prefixes, "%q\n", r.Prefix)
+		prefixes = stablefmt.Appendf(prefixes, "%q\n", r.Prefix)
 	}
 	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {

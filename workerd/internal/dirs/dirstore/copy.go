@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 )
 
 // A cache has versions, and a worker may have several copies of one cache. A version is named by the lease of the job
@@ -31,7 +32,7 @@ type Key struct {
 func (k Key) ID() string {
 	// do not change: stored ids are hashes of this text
 	const format = "jobfiles.cacheKey{Cluster:%q, Pool:%q, Scope:%q, Name:%q, Cleared:%#x}"
-	return fmt.Sprintf("cache %x", sha256.Sum256(fmt.Appendf(nil, format, k.Cluster, k.Pool, k.Scope, k.Name, k.Cleared)))
+	return fmt.Sprintf("cache %x", sha256.Sum256(stablefmt.Appendf(nil, format, k.Cluster, k.Pool, k.Scope, k.Name, k.Cleared)))
 }
 
 // Record describes a copy, and is stored beside the files while the copy is idle. Files without a record may be half written.

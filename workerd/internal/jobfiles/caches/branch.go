@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
@@ -50,7 +51,7 @@ func (a *Attempt) FindBranchPath() string {
 // hashCacheList returns a hash that is equal for jobs that ask for the same caches.
 func (a *Attempt) hashCacheList() string {
 	s := a.grant.Spec
-	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.GetCommand().GetDir(), s.GetCacheKey(), s.GetCaches())))
+	return fmt.Sprintf("%.6x", sha256.Sum256(stablefmt.Appendf(nil, "%q %q %q", s.GetCommand().GetDir(), s.GetCacheKey(), s.GetCaches())))
 }
 
 // cloneBranchCopy gives the job a clone of a copy of its branch, unless idle is nil. A failed or cancelled

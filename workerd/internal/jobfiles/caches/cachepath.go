@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
@@ -108,7 +109,7 @@ func (a *Attempt) describeBuild(p Place) string {
 func (a *Attempt) hashCommand() string {
 	s := a.grant.Spec
 	command := cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
-	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q", [][]string{
+	return fmt.Sprintf("%.6x", sha256.Sum256(stablefmt.Appendf(nil, "%q", [][]string{
 		{a.describeRepository(), a.transfers.Project(), s.GetCacheHint(), s.GetSandbox().GetImage(), s.GetCustom().GetKind(), command.GetDir()},
 		command.GetArgv(),
 		s.GetCaches(),
@@ -132,7 +133,7 @@ const commandMark = " for command "
 // cache's path, plus anything that distinguishes it from other caches at that path.
 func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) []string {
 	if key := a.grant.Spec.GetCacheKey(); key != "" {
-		what += fmt.Sprintf(" key %q", key)
+		what += stablefmt.Sprintf(" key %q", key)
 	}
 	if user := a.grant.Spec.GetSandbox().GetUser(); user != "" {
 		// one user could not change the files of another, so each gets its own cache

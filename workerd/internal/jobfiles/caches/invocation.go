@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/internal/protocol/tagrun"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
@@ -25,7 +26,7 @@ func (a *Attempt) describeInvocation() *dirstore.Invocation {
 	command := cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
 	custom := s.GetCustom()
 	own := &dirstore.Invocation{
-		Command:   hashText(fmt.Sprintf("%q %q %q %q %q", command.GetArgv(), s.GetPrepare(), s.GetPlatform(), custom.GetKind(), custom.GetPayload())),
+		Command:   hashText(stablefmt.Sprintf("%q %q %q %q %q", command.GetArgv(), s.GetPrepare(), s.GetPlatform(), custom.GetKind(), custom.GetPayload())),
 		Variables: map[string]string{},
 		IsForTag:  a.isForTag(),
 	}

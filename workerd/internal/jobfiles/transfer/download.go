@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -175,7 +176,7 @@ func (a *Attempt) describeLookup(id string) *pb.FindBundleRequest {
 }
 
 func (a *Attempt) openKept(source *pb.Bundle, fetch bundle.FetchFunc) pieces.Bundle {
-	return a.manager.pieces.Open(fmt.Sprintf("%q %q %q", a.grant.Cluster, source.Pool, source.Client), source.Manifest, fetch)
+	return a.manager.pieces.Open(stablefmt.Sprintf("%q %q %q", a.grant.Cluster, source.Pool, source.Client), source.Manifest, fetch)
 }
 
 // downloadNeeded calls try again while the cluster is away, and says whose fault a failure is.

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/layers"
@@ -79,7 +80,7 @@ func (a *Attempt) OpenWorkspace(
 ) (dirName string, _ error) {
 	spec := a.grant.Spec
 	// The name includes the client, because the clients in a cache group share one scope.
-	name := fmt.Sprintf("workspace %s of %s in %q as %q",
+	name := stablefmt.Sprintf("workspace %s of %s in %q as %q",
 		spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
 	name += a.describePlatform()
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: caches.OwnKey(a.grant, name), dirName: jobtree.CheckoutName}

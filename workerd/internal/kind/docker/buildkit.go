@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -179,7 +180,7 @@ func digestDirectoryModes(files []contextFile) string {
 	var unusual strings.Builder
 	for _, f := range files {
 		if f.mode.IsDir() && f.mode != fs.ModeDir|0o755 {
-			fmt.Fprintf(&unusual, "%q %s\n", f.name, f.mode)
+			unusual.WriteString(stablefmt.Sprintf("%q %s\n", f.name, f.mode))
 		}
 	}
 	return digestOf(unusual.String())

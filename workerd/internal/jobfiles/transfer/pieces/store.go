@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/stablefmt"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
@@ -62,7 +63,7 @@ func (s *Store) Open(owner string, m *pb.Manifest, fetch bundle.FetchFunc) Bundl
 }
 
 func (b Bundle) findFile(i int) string {
-	return filepath.Join(b.store.dir, fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %x", b.owner, b.pieces[i].Sha256))))
+	return filepath.Join(b.store.dir, fmt.Sprintf("%x", sha256.Sum256(stablefmt.Appendf(nil, "%q %x", b.owner, b.pieces[i].Sha256))))
 }
 
 // Fetch is a bundle.FetchFunc. The caller must check the piece, which may come straight from the cluster.
