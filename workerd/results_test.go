@@ -27,7 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/internal/journal"
-	"github.com/weirbuild/weir/workerd/jobdirtest"
+	"github.com/weirbuild/weir/workerd/testsupport/jobdirtest"
 )
 
 var updateResults = flag.Bool("update-results", false, "rewrite the results in testdata/results.txt")

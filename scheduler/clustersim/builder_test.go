@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/jobdirtest"
+	"github.com/weirbuild/weir/workerd/testsupport/jobdirtest"
 )
 
 // builder runs builds that write a few lines. Their arguments say how long they take, and whether they

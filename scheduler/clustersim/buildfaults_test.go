@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/jobdirtest"
+	"github.com/weirbuild/weir/workerd/testsupport/jobdirtest"
 )
 
 // These faults leave a worker's session alone, and hit what its builds need.

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/jobdirtest"
+	"github.com/weirbuild/weir/workerd/testsupport/jobdirtest"
 )
 
 // workerUserTimeout is the TCP_USER_TIMEOUT that package session sets.

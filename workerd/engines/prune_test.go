@@ -18,10 +18,10 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // prunerOf returns a disk pruner like a worker's, which reads its number of jobs from running.

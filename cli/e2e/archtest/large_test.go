@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 var runs386 = flag.Bool("386", false, "build weir for 386, and test it")

@@ -25,7 +25,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // The layout "soak" runs a steady, mixed load on small disks, with few faults. See docs/chaos.md.

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // One server in the test's process is all that a soak's steps see of the outside: an archive of packages, a library's

@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/internal/s3/s3test"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // testTimeout is the longest that any expected event may take on a slow machine.

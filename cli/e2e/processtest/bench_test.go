@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // Every section of weir bench runs and measures something. Whether it meets its targets depends on the machine.

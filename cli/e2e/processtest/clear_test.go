@@ -25,8 +25,8 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/dockertest"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // TestSecretsNeverAppearInClear sends secrets from `weir submit` to jobs of every kind, to

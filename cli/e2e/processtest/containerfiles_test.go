@@ -22,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // containerWorkers has the flags for each way to run containers.

@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/dockertest"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // A Dockerfile is built from the checkout and the image is pushed. Its name and digest are returned to the

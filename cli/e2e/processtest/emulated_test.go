@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // A node, a worker and a client, all built for another architecture and run under QEMU, can run a

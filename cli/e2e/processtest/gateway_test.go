@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/internal/network/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // gatewayCluster is a cluster with the pool p, whose leases outlast every test.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // A job with a service waits for a worker that can make private networks, and keeps its service when it is

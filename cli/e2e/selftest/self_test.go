@@ -21,8 +21,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/dockertest"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestMain(m *testing.M) { os.Exit(weirtest.Main(m)) }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // These tests run a second command in the workspace of a first. The worker has only one slot, which

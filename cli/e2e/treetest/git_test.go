@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/workspacetest"
+	"github.com/weirbuild/weir/workerd/testsupport/workspacetest"
 )
 
 var (

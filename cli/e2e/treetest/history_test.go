@@ -27,7 +27,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/workspacetest"
+	"github.com/weirbuild/weir/workerd/testsupport/workspacetest"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 const showTeams = "grep ^teams: /etc/weir/worker.yaml"

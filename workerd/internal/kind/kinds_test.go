@@ -14,8 +14,6 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
@@ -30,6 +28,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestMain(m *testing.M) {

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // i386Program returns a program for i386 that exits at once, with code 7.

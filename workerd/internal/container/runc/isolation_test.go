@@ -18,12 +18,12 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func openIsolated(t *testing.T) *Sandbox {

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/process/cgrouptest"
 	"github.com/weirbuild/weir/workerd/internal/process/usage"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestMemoryOfContainers(t *testing.T) {

@@ -14,11 +14,11 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
 	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // TestMain lets the test binary act as the supervisor of the processes that the tests start.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/syncs"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // Run runs the test suite on a sandbox, skipping the tests named in except.

@@ -20,10 +20,10 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // buildkitFixture is a fixture on a real buildkitd.

@@ -31,7 +31,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/dirs/secretdir"
@@ -39,6 +38,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestMain(m *testing.M) {

@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // A step's output is nowhere on the engine's disk after the build, however it ended. Other users' builds

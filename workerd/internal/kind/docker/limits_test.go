@@ -11,9 +11,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // smallLimits are limits that a fork bomb and a memory hog reach at once.

@@ -21,8 +21,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // classicOnly is the same fixture with a docker that has no buildx.

@@ -20,8 +20,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // daemon is an engine's daemon.

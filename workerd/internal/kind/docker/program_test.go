@@ -13,8 +13,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // dockerFixture returns a fixture on a real Docker daemon. more holds extra fields for the daemon's

@@ -19,9 +19,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 func TestBuildKitOnSmallDisk(t *testing.T) {

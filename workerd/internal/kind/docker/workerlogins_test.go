@@ -13,8 +13,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // The worker's login pulls a private base image, unless it is limited to some clients. It never pushes.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
 )
 
 // A spec's Dockerfile copies the same files as the spec, to the same places.

@@ -19,7 +19,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -29,6 +28,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // TestMain lets the test binary act as the supervisor of the processes that the tests start.

@@ -18,13 +18,13 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // isolated are the protections of weir worker --isolate.

@@ -25,10 +25,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // Only a build with a login for a private image gets it, even from the cache. The cached image, and the

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 const uuid = `cat /proc/sys/kernel/random/uuid`

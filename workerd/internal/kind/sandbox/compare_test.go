@@ -21,8 +21,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/dockertest"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
@@ -35,6 +33,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/dockertest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // The same script gives the same results under Docker and in each kind of job, except for the

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestFilesAndCaches(t *testing.T) {

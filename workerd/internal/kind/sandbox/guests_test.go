@@ -7,13 +7,13 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/consoletest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // A guest in an isolated container is in the job's private network. The test also gives the job's

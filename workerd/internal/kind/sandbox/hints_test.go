@@ -10,11 +10,11 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestHintsFitTheFailure(t *testing.T) {

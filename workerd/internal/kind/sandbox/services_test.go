@@ -24,7 +24,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
@@ -34,6 +33,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 const accounts = "root:x:0:0::/root:/bin/sh\npostgres:x:999:998::/var/lib/postgresql:/bin/sh\n"

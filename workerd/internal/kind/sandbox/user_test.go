@@ -9,12 +9,12 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 var groupFile = fetchtest.File("etc/group", "root:x:0:\npostgres:x:998:\nkeys:x:101:ada,postgres\nothers:x:102:postgresql\n", 0o644)

@@ -11,11 +11,11 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestWorkspaceKeepsItsImageUntilPullOrFresh(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {

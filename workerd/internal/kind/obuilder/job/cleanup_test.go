@@ -14,7 +14,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
@@ -22,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 const waitForMount = "echo waiting; until [ -e /mounted ]; do sleep 0.01; done; "

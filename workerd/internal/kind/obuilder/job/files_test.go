@@ -13,13 +13,13 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 func newFilesWorker(t *testing.T, cluster *files.Cluster) *files.Worker {

@@ -18,7 +18,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
@@ -28,6 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/process/cgrouptest"
 	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // TestMain lets the test binary act as the supervisor of the processes that the tests start.

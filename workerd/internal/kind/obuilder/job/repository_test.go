@@ -15,7 +15,6 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
@@ -24,6 +23,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/supervise"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
 
 // project is a repository on a git server, and a worker's parts that build it.
