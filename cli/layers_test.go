@@ -41,7 +41,7 @@ var internalLayers = map[string][]string{
 		"ui",
 	},
 	"workerd/internal/": {
-		"kind",
+		"kind daemon",
 		"jobdir consoles",
 		"container jobfiles git",
 		"dirs attempt health journal",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/cachehints"
 )
 
@@ -24,7 +25,7 @@ func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
 		}
 	}
 	var err error
-	w.cacheHints, err = cachehints.Open(filepath.Join(w.cfg.StateDir, cacheHintsFile), func(kind, name string) bool {
+	w.cacheHints, err = cachehints.Open(filepath.Join(w.cfg.StateDir, statedir.CacheHintsFile), func(kind, name string) bool {
 		k, ok := cachers[kind]
 		return w.files.HasCache(name) || (ok && k.HasCache(name))
 	})

@@ -21,13 +21,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/proto/seal"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
+	"github.com/weirbuild/weir/workerd/internal/daemon/labels"
+	"github.com/weirbuild/weir/workerd/internal/daemon/metricspages"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Config holds all settings of a worker.
 type Config struct {
 	// Required settings.
-	Connect  string // a capability, or a file that holds one; empty: read EnvCapability
+	Connect  string // a capability, or a file that holds one; empty: read $WEIR_CAPABILITY
 	StateDir string
 
 	HTTPProxy string // for the connections to the cluster; empty: none
@@ -91,6 +95,12 @@ type Config struct {
 // DefaultMetricsListen is the default address of a worker's metrics.
 const DefaultMetricsListen = "127.0.0.1:7002"
 
+// Names of the metrics pages that every worker has.
+const (
+	MetricsPage = metricspages.MetricsPage
+	HostPage    = metricspages.HostPage
+)
+
 // featureLevel is fsm.FeatureLevel, which this package may not import.
 const featureLevel = 22
 
@@ -114,7 +124,7 @@ func Default() Config {
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Connect, "connect", c.Connect,
-		"worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
+		"worker `capability`: a file, or its text, which other users can then see in ps (default: $"+credentials.EnvCapability+")")
 	fs.StringVar(&c.HTTPProxy, "http-proxy", c.HTTPProxy,
 		"reach the cluster through the HTTP proxy at this `URL`; one with a password belongs in the configuration file")
 	fs.StringVar(&c.StateDir, "state-dir", c.StateDir,
@@ -176,7 +186,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 			"which each worker on a machine needs for itself; empty: do not")
 	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages,
 		"let the cluster serve metrics from this machine's loopback, as `NAME=URL`, at /pool/POOL/worker/WORKER/NAME; "+
-			"may be repeated (default: "+HostPage+"="+DefaultHostPage+")")
+			"may be repeated (default: "+HostPage+"="+metricspages.DefaultHostPage+")")
 	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
 	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
@@ -185,14 +195,14 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 // validates the configuration.
 func (c *Config) Complete() error {
 	var err error
-	if c.capability, err = takeCapability(c.Connect); err != nil {
+	if c.capability, err = credentials.Take(c.Connect); err != nil {
 		return err
 	}
-	if c.file, err = capabilityFile(c.Connect); err != nil {
+	if c.file, err = credentials.FindFile(c.Connect); err != nil {
 		return err
 	}
 	c.Connect = ""
-	if c.keys, err = keysOf(c.capability); err != nil {
+	if c.keys, err = credentials.KeysOf(c.capability); err != nil {
 		return err
 	}
 	if c.Name == "" {
@@ -259,7 +269,7 @@ func (c *Config) Validate() error {
 	if _, err := dial.ParseProxy(c.HTTPProxy); err != nil {
 		errs = append(errs, fmt.Errorf("--http-proxy: %w", err))
 	}
-	if _, err := c.parseLabels(); err != nil {
+	if _, err := labels.Parse(c.Labels); err != nil {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
@@ -302,3 +312,7 @@ func isLoopback(addr string) bool {
 
 // AllSlots returns the number of slots, including the extra ones.
 func (c *Config) AllSlots() int { return c.Slots + c.ExtraSlots }
+
+// DescribeDiskShortage says why a worker with the default settings would take no jobs on a directory's
+// disk, or returns "".
+func DescribeDiskShortage(dir string) string { return diskspace.Shortage(dir, Default().MinFree) }

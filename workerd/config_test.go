@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
@@ -73,7 +74,7 @@ func TestWhereACapabilityComesFrom(t *testing.T) {
 	want := c.Capability(t).Reveal()
 	file := c.Save(t, t.TempDir())
 	for _, connect := range []string{want, file, "@" + file} {
-		got, err := takeCapability(connect)
+		got, err := credentials.Take(connect)
 		if err != nil || got.Reveal() != want {
 			t.Errorf("another capability, or %v", err)
 		}

@@ -15,7 +15,7 @@ import (
 // openFiles opens w.files, which transfers the files of jobs and keeps their caches. The work
 // directory must already be claimed.
 func (w *Worker) openFiles() (err error) {
-	w.cluster.Store(new(w.state.cluster))
+	w.cluster.Store(new(w.state.Cluster))
 	dir := filepath.Join(w.cfg.WorkDir, jobfiles.DirName)
 	w.files, err = jobfiles.Open(jobfiles.Config{
 		Dir:     dir,
@@ -54,7 +54,7 @@ func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, e
 }
 
 func (w *Worker) proveLease(job, lease uint64) *pb.LeaseProof {
-	return &pb.LeaseProof{Job: job, Lease: lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key}
+	return &pb.LeaseProof{Job: job, Lease: lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.Key}
 }
 
 func (w *Worker) freeClearedCaches(cleared []*pb.ClearedCache) {

@@ -132,7 +132,7 @@ func (w *Worker) loadOffers() {
 	for _, lease := range leases {
 		if w.journal.Result(lease) == nil {
 			w.removeOfferFiles(lease)
-		} else if o, err := dir.ReadOffer(lease); err != nil || o.Cluster != w.state.cluster.ID {
+		} else if o, err := dir.ReadOffer(lease); err != nil || o.Cluster != w.state.Cluster.ID {
 			w.log.Warn("the artifacts of an attempt did not survive the restart", "lease", lease, "error", err)
 			w.removeOfferFiles(lease)
 		} else {

@@ -189,3 +189,9 @@ func (w *Worker) leaveCluster(refused <-chan struct{}) {
 		}
 	}
 }
+
+// IsIdle reports whether the worker has no job, and the cluster has all its results and logs.
+func (w *Worker) IsIdle() bool {
+	running, _ := w.table.currentLoad()
+	return running == 0 && w.isDelivered()
+}

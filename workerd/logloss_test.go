@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
@@ -56,9 +57,9 @@ func TestLogThatIsShorterThanAtTheExitIsALoss(t *testing.T) {
 		first, err := Open(cfg, b.build, hclog.NewNullLogger())
 		testenv.Must(t, err)
 		testenv.Must(t, first.close())
-		testenv.Must(t, os.Remove(filepath.Join(cfg.StateDir, spoolDir, "boot-id"))) // as after a reboot
+		testenv.Must(t, os.Remove(filepath.Join(cfg.StateDir, statedir.SpoolDir, "boot-id"))) // as after a reboot
 		testenv.Must(t, os.WriteFile(filepath.Join(cfg.StateDir, "journal"), c.journal, 0o600))
-		testenv.Must(t, os.WriteFile(filepath.Join(cfg.StateDir, spoolDir, logFile), []byte(c.left), 0o600))
+		testenv.Must(t, os.WriteFile(filepath.Join(cfg.StateDir, statedir.SpoolDir, logFile), []byte(c.left), 0o600))
 		for _, loss := range []pb.LogLoss{c.loss, pb.LogLoss_LOG_LOSS_UNSPECIFIED} { // after a second restart, only the notice tells
 			w, err := Open(cfg, b.build, hclog.NewNullLogger())
 			testenv.Must(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
 	"github.com/weirbuild/weir/workerd/supervise"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
@@ -64,7 +65,7 @@ func beWorker() int {
 // beEnviron removes the capability from the environment, and prints what the process then still
 // shows of its environment.
 func beEnviron() int {
-	if _, err := takeCapability(""); err != nil {
+	if _, err := credentials.Take(""); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}

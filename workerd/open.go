@@ -10,6 +10,10 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
+	"github.com/weirbuild/weir/workerd/internal/daemon/labels"
+	"github.com/weirbuild/weir/workerd/internal/daemon/metricspages"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/internal/trash"
@@ -43,7 +47,7 @@ func (w *Worker) openResources(build Build) error {
 // openStores opens the state directory, the journal and the spool, and sets up what frees disk space.
 func (w *Worker) openStores() error {
 	var err error
-	if w.state, err = openState(w.cfg.StateDir, w.cfg.InstanceKey, w.log); err != nil {
+	if w.state, err = statedir.Open(w.cfg.StateDir, w.cfg.InstanceKey, w.log); err != nil {
 		return err
 	}
 	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{
@@ -55,7 +59,7 @@ func (w *Worker) openStores() error {
 	if err != nil {
 		return err
 	}
-	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
+	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, statedir.SpoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
 	w.markShortenedLogs()
@@ -86,7 +90,7 @@ type builtExecutors struct {
 // openExecutors builds the executors, and opens what depends on them: the jobs' files, the health
 // checks and the cache hints.
 func (w *Worker) openExecutors(build Build) (*builtExecutors, error) {
-	built := &builtExecutors{labels: detectLabels(), hasServed: w.state.cluster.ID != ""}
+	built := &builtExecutors{labels: labels.Detect(), hasServed: w.state.Cluster.ID != ""}
 	var healthCommand func(context.Context) error
 	executors, err := build(Env{
 		StateDir:         w.cfg.StateDir,
@@ -124,17 +128,17 @@ func (w *Worker) openExecutors(build Build) (*builtExecutors, error) {
 
 // configureSession makes the worker's session with the leader. Run connects it.
 func (w *Worker) configureSession(built *builtExecutors) error {
-	given, err := w.cfg.parseLabels()
+	given, err := labels.Parse(w.cfg.Labels)
 	if err != nil {
 		return err
 	}
-	pages, err := newPages(w.reg, w.cfg.MetricsPages)
+	pages, err := metricspages.New(w.reg, w.cfg.MetricsPages)
 	if err != nil {
 		return err
 	}
-	pages.from = w.cfg.Page
-	w.keys.set(w.cfg.keys)
-	updateError, err := w.state.updateError()
+	pages.From = w.cfg.Page
+	w.keys.Set(w.cfg.keys)
+	updateError, err := w.state.UpdateError()
 	if err != nil {
 		return err
 	}
@@ -151,7 +155,7 @@ func (w *Worker) configureSession(built *builtExecutors) error {
 		Update:      update,
 		UpdateError: updateError,
 		IsAlive:     w.cfg.IsAlive,
-		Page:        pages.gzippedPage,
+		Page:        pages.Gzipped,
 		Disk:        w.disk.Load,
 		Exited:      w.listExited,
 		Sending:     w.offers.listDeliveries,
@@ -160,13 +164,13 @@ func (w *Worker) configureSession(built *builtExecutors) error {
 		Console:     w.consoles.QueueTicket,
 		Capability:  w.cfg.capability,
 		FreeCleared: w.freeClearedCaches,
-		Keys:        keyIDs(w.cfg.keys),
+		Keys:        credentials.KeyIDs(w.cfg.keys),
 		Pool:        w.cfg.Pool,
 		Name:        w.cfg.Name,
-		InstanceKey: w.state.key,
+		InstanceKey: w.state.Key,
 		Slots:       uint32(w.cfg.Slots),
 		ExtraSlots:  uint32(w.cfg.ExtraSlots),
-		Labels:      withFound(given, built.labels),
+		Labels:      labels.WithFound(given, built.labels),
 		Kinds:       slices.Sorted(maps.Keys(built.executors)),
 		Version:     w.cfg.Version,
 		Revision:    w.cfg.Revision,
@@ -175,12 +179,12 @@ func (w *Worker) configureSession(built *builtExecutors) error {
 		Missing:     missing.List(),
 		Isolation:   built.isolation,
 		Resources:   w.resources,
-		Addresses:   w.state.cluster.Addresses,
-		ClusterID:   w.state.cluster.ID,
+		Addresses:   w.state.Cluster.Addresses,
+		ClusterID:   w.state.Cluster.ID,
 		Proxy:       proxy,
 
 		Move:           w.moveJobs,
-		AwaitedServers: w.awaited.listRecent,
+		AwaitedServers: w.awaited.ListRecent,
 
 		ShortestRenewalTimeout: w.findShortestRenewalTimeout,
 	}, host{w}, w.log.Named("session"), w.reg)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 )
 
 func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
@@ -18,14 +19,14 @@ func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
 	dir := b.config().StateDir
 	b.start()
 	b.until("the cluster's addresses", func() bool {
-		_, err := os.Stat(filepath.Join(dir, clusterFile))
+		_, err := os.Stat(filepath.Join(dir, statedir.ClusterFile))
 		return err == nil
 	})
 	b.worker.Stop()
 	testenv.Must(t, b.stopped())
 	files := map[string][]byte{
-		filepath.Join(dir, cacheHintsFile): []byte(`{"version": 2, "hints": []}`),
-		filepath.Join(dir, updateFile):     []byte("exit status 1"),
+		filepath.Join(dir, statedir.CacheHintsFile):  []byte(`{"version": 2, "hints": []}`),
+		filepath.Join(dir, statedir.UpdateErrorFile): []byte("exit status 1"),
 	}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
 )
 
 // process is a worker in a process of its own.
@@ -110,7 +111,7 @@ func TestCapabilityLeavesTheProcess(t *testing.T) {
 	b := newFixture(t)
 	secret := b.cluster.Capability(t)
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), envRole+"="+roleEnviron, EnvCapability+"="+secret.Reveal(), "WEIR_TEST_LAST=still here")
+	c.Env = append(os.Environ(), envRole+"="+roleEnviron, credentials.EnvCapability+"="+secret.Reveal(), "WEIR_TEST_LAST=still here")
 	out, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -1,11 +1,7 @@
 package workerd
 
 import (
-	"maps"
 	"slices"
-	"strings"
-	"sync"
-	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -19,7 +15,7 @@ import (
 func (w *Worker) newWaitWatch(g *pb.Grant) *outage.Watch {
 	watch := &outage.Watch{OnMovable: w.StatusChanged}
 	watch.OnWait = func(server string, isFirst bool) {
-		w.awaited.recordWait(server)
+		w.awaited.RecordWait(server)
 		if isFirst {
 			w.metrics.waits.Inc()
 		}
@@ -62,38 +58,4 @@ func describeMove(why *outage.MovedError) verdict.Move {
 	p := why.Policy
 	wait := &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
 	return verdict.Move{Reason: why.Error(), Wait: wait}
-}
-
-const (
-	awaitedServerLifetime = 5 * time.Minute
-	maxAwaitedServers     = 8
-)
-
-// awaitedServers remembers the servers for which jobs have waited lately.
-type awaitedServers struct {
-	mu   sync.Mutex
-	last map[string]time.Time
-}
-
-func (s *awaitedServers) recordWait(server string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.last == nil {
-		s.last = map[string]time.Time{}
-	}
-	s.last[strings.ToValidUTF8(server, "?")] = time.Now()
-	s.forgetOld()
-}
-
-func (s *awaitedServers) forgetOld() {
-	maps.DeleteFunc(s.last, func(_ string, at time.Time) bool { return time.Since(at) >= awaitedServerLifetime })
-}
-
-// listRecent returns Heartbeat.awaited_servers.
-func (s *awaitedServers) listRecent() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.forgetOld()
-	names := slices.SortedFunc(maps.Keys(s.last), func(a, b string) int { return s.last[b].Compare(s.last[a]) })
-	return names[:min(len(names), maxAwaitedServers)]
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -51,26 +50,13 @@ func TestMoveEndsOnlyJobThatHasNotStarted(t *testing.T) {
 		if len(m.Finished) == 0 {
 			continue
 		}
-		f, servers := m.Finished[0], b.worker.awaited.listRecent()
+		f, servers := m.Finished[0], b.worker.awaited.ListRecent()
 		if o := f.Outcome; f.Lease != 3 || o.Kind != pb.OutcomeKind_OUTCOME_EVICTED || o.Command != pb.CommandState_COMMAND_STATE_NOT_STARTED ||
 			o.ServerWait.GetLimitMs() != outage.DefaultLimit.Milliseconds() || !slices.Equal(servers, []string{"git server forge"}) {
 			t.Errorf("the report is %v, and the awaited servers are %q", f, servers)
 		}
 		return
 	}
-}
-
-func TestAwaitedServersAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var s awaitedServers
-		for _, name := range []string{"old", "recent", "latest"} {
-			s.recordWait(name)
-			<-time.After(2 * time.Minute)
-		}
-		if got := s.listRecent(); !slices.Equal(got, []string{"latest", "recent"}) {
-			t.Errorf("got %q", got)
-		}
-	})
 }
 
 func TestServerWaitReachesNextWorker(t *testing.T) {

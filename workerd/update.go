@@ -4,16 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/text/tail"
-	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
 
@@ -22,8 +18,6 @@ const (
 	updateTimeout = 5 * time.Minute
 	// updateTail is how many bytes at the end of the update command's output are kept.
 	updateTail = 2 << 10
-	// updateFile holds the error of the latest update.
-	updateFile = "update-error"
 )
 
 // beginUpdate drains the worker, which then runs the update and restarts.
@@ -66,7 +60,7 @@ func (w *Worker) runUpdate(ctx context.Context) {
 	} else {
 		w.log.Info("update command succeeded: restarting the worker")
 	}
-	if err := w.state.setUpdateError(text); err != nil {
+	if err := w.state.SetUpdateError(text); err != nil {
 		w.log.Error("could not store the result of the update", "error", err)
 	}
 }
@@ -96,24 +90,4 @@ func runUpdateCommand(ctx context.Context, program string) error {
 		text += ": " + last
 	}
 	return errors.New(text)
-}
-
-// updateError returns the error of the latest update, or "" if there was none.
-func (s *stateDir) updateError() (string, error) {
-	text, err := os.ReadFile(filepath.Join(s.path, updateFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	return strings.ToValidUTF8(string(text), ""), err
-}
-
-func (s *stateDir) setUpdateError(text string) error {
-	file := filepath.Join(s.path, updateFile)
-	if text != "" {
-		return mtls.WriteSecret(file, []byte(text))
-	}
-	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

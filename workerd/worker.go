@@ -21,7 +21,12 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/consoles"
+	"github.com/weirbuild/weir/workerd/internal/daemon/consoledial"
+	"github.com/weirbuild/weir/workerd/internal/daemon/credentials"
+	"github.com/weirbuild/weir/workerd/internal/daemon/joblog"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/health"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -88,7 +93,7 @@ type Worker struct {
 	missing   map[string]executor.Missing // by kind of job
 	platforms jobkind.Features            // those that its containers can run as
 
-	state      *stateDir
+	state      *statedir.Dir
 	journal    *journal.Journal
 	spool      *spool.Spool
 	session    *session.Session
@@ -99,13 +104,13 @@ type Worker struct {
 	pruner     *diskspace.Pruner
 	trash      *trash.Bin
 	files      *jobfiles.Manager
-	cluster    atomic.Pointer[cluster] // the cluster's id and addresses, from the latest session
-	disk       atomic.Pointer[pb.Disk] // the disk with the least free space, as last measured
-	keys       keyring
+	cluster    atomic.Pointer[statedir.Cluster] // the cluster's id and addresses, from the latest session
+	disk       atomic.Pointer[pb.Disk]          // the disk with the least free space, as last measured
+	keys       credentials.Keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable
-	offers     *offerTable    // packed artifacts of ended attempts, which the cluster may still ask for
-	awaited    awaitedServers // the servers for which jobs have waited lately
+	offers     *offerTable           // packed artifacts of ended attempts, which the cluster may still ask for
+	awaited    outage.AwaitedServers // the servers for which jobs have waited lately
 	consoles   *consoles.Hub
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served
@@ -128,7 +133,8 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 		offers:   newOfferTable(),
 	}
 	w.metrics = newMetrics(w.reg)
-	w.consoles = consoles.NewHub((&consoleDialer{worker: w}).answerTicket, w.log.Named("consoles"))
+	dialer := &consoledial.Dialer{Pool: cfg.Pool, Worker: cfg.Name, Link: func() *session.Link { return w.session.Link() }}
+	w.consoles = consoles.NewHub(dialer.AnswerTicket, w.log.Named("consoles"))
 	err := w.openResources(build)
 	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
 		err = dataformat.Explain(cfg.StateDir, err)
@@ -166,7 +172,7 @@ func (w *Worker) failInterrupted() {
 		}
 		switch o.GetKind() {
 		case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED:
-			if err := ensureLastLine(l, w.cfg.Name, note+executor.LastLine(o)); err != nil {
+			if err := joblog.EnsureLastLine(l, w.cfg.Name, note+executor.LastLine(o)); err != nil {
 				w.log.Warn("could not write the result to the job log", "lease", l.ID().Lease, "error", err)
 			}
 		case pb.OutcomeKind_OUTCOME_WORKER_RESTARTED:
@@ -234,7 +240,7 @@ func (w *Worker) close() error {
 		errs = append(errs, w.journal.Close())
 	}
 	if w.state != nil {
-		errs = append(errs, w.state.close())
+		errs = append(errs, w.state.Close())
 	}
 	return errors.Join(errs...)
 }
@@ -261,7 +267,7 @@ func (w *Worker) dialLogs(ctx context.Context) (logship.Stream, *pb.LogHello, er
 	if err != nil {
 		return nil, nil, err
 	}
-	return stream, &pb.LogHello{Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key, Relay: link.Relay}, nil
+	return stream, &pb.LogHello{Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.Key, Relay: link.Relay}, nil
 }
 
 func (w *Worker) spoolFailed(err error) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/daemon/statedir"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
@@ -401,34 +402,25 @@ func TestIdentityOutlivesARestart(t *testing.T) {
 	b := newFixture(t)
 	first := b.start()
 	b.until("the cluster's addresses", func() bool {
-		_, err := os.Stat(filepath.Join(b.dir, "state", clusterFile))
+		_, err := os.Stat(filepath.Join(b.dir, "state", statedir.ClusterFile))
 		return err == nil
 	})
 	b.worker.Stop()
 	testenv.Must(t, b.stopped())
 	second := b.start()
-	if len(first.InstanceKey) != keySize || string(first.InstanceKey) != string(second.InstanceKey) {
+	if len(first.InstanceKey) != statedir.KeySize || string(first.InstanceKey) != string(second.InstanceKey) {
 		t.Error("another instance key")
 	}
 	if first.BootId == second.BootId {
 		t.Error("the same boot id")
 	}
-	for _, name := range []string{keyFile, clusterFile, "journal"} {
+	for _, name := range []string{statedir.KeyFile, statedir.ClusterFile, "journal"} {
 		info, err := os.Stat(filepath.Join(b.dir, "state", name))
 		if err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: mode %v, %v", name, info.Mode(), err)
 		}
 	}
-	if got := b.worker.state.cluster; got.ID != "c1" || !slices.Equal(got.Addresses, b.cluster.Addresses()) {
+	if got := b.worker.state.Cluster; got.ID != "c1" || !slices.Equal(got.Addresses, b.cluster.Addresses()) {
 		t.Errorf("stored cluster %+v", got)
-	}
-}
-
-func TestStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "state")
-	testenv.Must(t, os.Mkdir(dir, 0o700))
-	testenv.Must(t, os.Chmod(dir, 0o750))
-	if _, err := openState(dir, nil, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "chmod 700") {
-		t.Errorf("opened: %v", err)
 	}
 }

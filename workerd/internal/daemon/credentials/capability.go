@@ -1,4 +1,6 @@
-package workerd
+// Package credentials reads a worker's capability, hides it from other processes, and holds the pool's keys,
+// which come with it.
+package credentials
 
 import (
 	"errors"
@@ -18,9 +20,9 @@ const EnvCapability = "WEIR_CAPABILITY"
 // capability.
 const envConnect = "WEIR_CONNECT"
 
-// takeCapability reads the capability from connect or from the environment, and removes
+// Take reads the capability from connect or from the environment, and removes
 // it from the environment in any case.
-func takeCapability(connect string) (capability.Capability, error) {
+func Take(connect string) (capability.Capability, error) {
 	scrubbed := errors.Join(scrubEnvVar(EnvCapability), scrubEnvVar(envConnect))
 	if err := os.Unsetenv(envConnect); err != nil {
 		return capability.Capability{}, fmt.Errorf("remove %s from the environment: %w", envConnect, err)
@@ -43,9 +45,9 @@ func takeCapability(connect string) (capability.Capability, error) {
 	}
 }
 
-// capabilityFile returns the absolute path of the capability file that connect names. It returns ""
+// FindFile returns the absolute path of the capability file that connect names. It returns ""
 // if connect is empty or is the text of a capability.
-func capabilityFile(connect string) (string, error) {
+func FindFile(connect string) (string, error) {
 	connect = strings.TrimSpace(connect)
 	if connect == "" || strings.Contains(connect, "://") {
 		return "", nil

@@ -1,6 +1,6 @@
 //go:build linux
 
-package workerd
+package metricspages
 
 import (
 	"bytes"
@@ -27,16 +27,16 @@ func TestPagesOfOtherMachinesAreRefused(t *testing.T) {
 		"a/b=http://127.0.0.1/": false, "room=https://127.0.0.1/": false, "room=http://10.0.0.1/": false, "room=http://example.org/": false,
 		"room=http://169.254.169.254/latest": false, "room=http://user:secret@127.0.0.1/": false, "room=file:///etc/passwd": false,
 	} {
-		if _, err := newPages(prometheus.NewRegistry(), []string{pair}); (err == nil) != ok {
+		if _, err := New(prometheus.NewRegistry(), []string{pair}); (err == nil) != ok {
 			t.Errorf("%s: %v", pair, err)
 		}
 	}
 }
 
 // newPatientPages leaves a busy machine enough time to compress megabytes while it reads them.
-func newPatientPages(t *testing.T, pair string) *pages {
+func newPatientPages(t *testing.T, pair string) *Pages {
 	t.Helper()
-	p, err := newPages(prometheus.NewRegistry(), []string{pair})
+	p, err := New(prometheus.NewRegistry(), []string{pair})
 	testenv.Must(t, err)
 	p.client.Timeout = 2 * time.Minute
 	return p
@@ -51,7 +51,7 @@ func TestLargePageIsRefused(t *testing.T) {
 	defer exporter.Close()
 	p := newPatientPages(t, "big="+exporter.URL)
 	for _, size = range []int{0, pageBytes} {
-		zipped, err := p.gzippedPage(t.Context(), "big")
+		zipped, err := p.Gzipped(t.Context(), "big")
 		testenv.Must(t, err)
 		text, err := gzip.NewReader(bytes.NewReader(zipped))
 		testenv.Must(t, err)
@@ -60,7 +60,7 @@ func TestLargePageIsRefused(t *testing.T) {
 		}
 	}
 	size = pageBytes + 1
-	if _, err := p.gzippedPage(t.Context(), "big"); err == nil || !strings.Contains(err.Error(), "more than") {
+	if _, err := p.Gzipped(t.Context(), "big"); err == nil || !strings.Contains(err.Error(), "more than") {
 		t.Errorf("%d bytes: %v", size, err)
 	}
 }
@@ -72,7 +72,7 @@ func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(noise) }))
 	defer exporter.Close()
 	p := newPatientPages(t, "noise="+exporter.URL)
-	if zipped, err := p.gzippedPage(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
+	if zipped, err := p.Gzipped(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
 		t.Errorf("%d bytes, %v", len(zipped), err)
 	}
 }

@@ -1,4 +1,4 @@
-package workerd
+package joblog
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// warnOfShortfalls returns a warning for each resource of which a job gets less than it asks for.
-func warnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources) (warnings []string) {
+// WarnOfShortfalls returns a warning for each resource of which a job gets less than it asks for.
+func WarnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources) (warnings []string) {
 	asked := spec.GetLimits()
 	allowed := worker.GetStepLimits()
 	for _, l := range []struct {

@@ -1,4 +1,6 @@
-package workerd
+// Package statedir opens and locks a worker's state directory, and keeps the worker's identity in it.
+// The journal and the spool, which are in that directory too, have their own packages.
+package statedir
 
 import (
 	"bytes"
@@ -26,26 +28,27 @@ import (
 
 // The files of a state directory, beside the journal and the spool.
 const (
-	lockFile       = "lock"
-	keyFile        = "instance-key"
-	clusterFile    = "cluster.json"
-	cacheHintsFile = "remains.json"
-	spoolDir       = "spool"
+	lockFile        = "lock"
+	KeyFile         = "instance-key"
+	ClusterFile     = "cluster.json"
+	CacheHintsFile  = "remains.json"
+	SpoolDir        = "spool"
+	UpdateErrorFile = "update-error"
 
-	keySize = 32 // bytes
+	KeySize = 32 // bytes
 )
 
-// stateDir holds a worker's identity across restarts. Only one process can use it at a
+// Dir holds a worker's identity across restarts. Only one process can use it at a
 // time.
-type stateDir struct {
+type Dir struct {
 	path    string
 	lock    *os.File
-	key     []byte // the instance key: a secret that proves to the cluster that this is the same worker as before
-	cluster cluster
+	Key     []byte // the instance key: a secret that proves to the cluster that this is the same worker as before
+	Cluster Cluster
 }
 
-// cluster identifies the worker's cluster and its latest addresses.
-type cluster struct {
+// Cluster identifies the worker's cluster and its latest addresses.
+type Cluster struct {
 	Version   int      `json:"version"` // of the file's format; 0: written before versions existed
 	ID        string   `json:"cluster_id"`
 	Addresses []string `json:"addresses"`
@@ -59,7 +62,7 @@ var stateLayout = owndir.Layout{
 	Mode:  0o700,
 	Holds: isStateFile,
 	Shared: func(dir string) bool {
-		if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
+		if _, err := os.Lstat(filepath.Join(dir, KeyFile)); err == nil {
 			return true
 		}
 		for name := range stateFileStarts {
@@ -76,7 +79,7 @@ var stateLayout = owndir.Layout{
 var stateFileStarts = map[string]*lazyregexp.Regexp{
 	lockFile:    lazyregexp.New(`^\d*\s*$`),
 	"journal":   lazyregexp.New(`^weir worker journal `),
-	clusterFile: lazyregexp.New(`"cluster_id"`),
+	ClusterFile: lazyregexp.New(`"cluster_id"`),
 }
 
 func isStateFile(path string) bool {
@@ -93,8 +96,8 @@ func isStateFile(path string) bool {
 	return err == nil && start.Match(text)
 }
 
-// openState opens the state directory, or creates it, and locks it. givenKey is Config.InstanceKey.
-func openState(path string, givenKey []byte, log hclog.Logger) (*stateDir, error) {
+// Open opens the state directory, or creates it, and locks it. If givenKey is set, it replaces the instance key.
+func Open(path string, givenKey []byte, log hclog.Logger) (*Dir, error) {
 	if err := checkDir(path); err != nil {
 		return nil, err
 	}
@@ -105,9 +108,9 @@ func openState(path string, givenKey []byte, log hclog.Logger) (*stateDir, error
 	if err != nil {
 		return nil, err
 	}
-	s := &stateDir{path: path, lock: lock}
-	if s.key, err = instanceKey(filepath.Join(path, keyFile), givenKey, log); err == nil {
-		s.cluster, err = readCluster(filepath.Join(path, clusterFile), log)
+	s := &Dir{path: path, lock: lock}
+	if s.Key, err = instanceKey(filepath.Join(path, KeyFile), givenKey, log); err == nil {
+		s.Cluster, err = readCluster(filepath.Join(path, ClusterFile), log)
 	}
 	if err != nil {
 		return nil, errors.Join(err, osfile.UnlockAndClose(lock))
@@ -157,12 +160,12 @@ func lockDir(path string) (*os.File, error) {
 }
 
 // ReadInstanceKey returns the instance key in a state directory, or nil if it is missing or damaged.
-func ReadInstanceKey(stateDir string) ([]byte, error) {
-	key, err := mtls.ReadSecret(filepath.Join(stateDir, keyFile))
+func ReadInstanceKey(dir string) ([]byte, error) {
+	key, err := mtls.ReadSecret(filepath.Join(dir, KeyFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("open instance key: %w", err)
 	}
-	if len(key) != keySize || bytes.Equal(key, make([]byte, keySize)) {
+	if len(key) != KeySize || bytes.Equal(key, make([]byte, KeySize)) {
 		return nil, nil
 	}
 	return key, nil
@@ -176,28 +179,28 @@ func instanceKey(path string, given []byte, log hclog.Logger) ([]byte, error) {
 		key = given
 		err = mtls.WriteSecret(path, given)
 	}
-	isDamaged := err == nil && (len(key) < keySize || bytes.Equal(key, make([]byte, keySize)))
+	isDamaged := err == nil && (len(key) < KeySize || bytes.Equal(key, make([]byte, KeySize)))
 	if isDamaged {
 		log.Warn("the instance key is damaged: "+
 			"making a new one, which gets this worker's name once the old one's leases have expired", "file", path)
 	}
 	if isDamaged || errors.Is(err, fs.ErrNotExist) {
-		key = make([]byte, keySize)
+		key = make([]byte, KeySize)
 		rand.Read(key) // never fails
 		err = mtls.WriteSecret(path, key)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open instance key: %w", err)
 	}
-	if len(key) != keySize {
+	if len(key) != KeySize {
 		return nil, fmt.Errorf("open instance key %s: it has %d bytes, not %d: "+
 			"restore it from a backup, or remove it and run 'weir worker forget' for this worker's name",
-			path, len(key), keySize)
+			path, len(key), KeySize)
 	}
 	return key, nil
 }
 
-func readCluster(path string, log hclog.Logger) (c cluster, err error) {
+func readCluster(path string, log hclog.Logger) (c Cluster, err error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
@@ -224,9 +227,9 @@ func readCluster(path string, log hclog.Logger) (c cluster, err error) {
 	return c, nil
 }
 
-// saveCluster stores the cluster's addresses if they have changed.
-func (s *stateDir) saveCluster(now cluster) error {
-	if now.ID == s.cluster.ID && slices.Equal(now.Addresses, s.cluster.Addresses) {
+// SaveCluster stores the cluster's addresses if they have changed.
+func (s *Dir) SaveCluster(now Cluster) error {
+	if now.ID == s.Cluster.ID && slices.Equal(now.Addresses, s.Cluster.Addresses) {
 		return nil
 	}
 	now.Version = clusterVersion
@@ -234,11 +237,33 @@ func (s *stateDir) saveCluster(now cluster) error {
 	if err != nil {
 		return fmt.Errorf("encode cluster: %w", err)
 	}
-	if err := mtls.WriteSecret(filepath.Join(s.path, clusterFile), append(b, '\n')); err != nil {
+	if err := mtls.WriteSecret(filepath.Join(s.path, ClusterFile), append(b, '\n')); err != nil {
 		return err
 	}
-	s.cluster = now
+	s.Cluster = now
 	return nil
 }
 
-func (s *stateDir) close() error { return osfile.UnlockAndClose(s.lock) }
+// Close unlocks the directory.
+func (s *Dir) Close() error { return osfile.UnlockAndClose(s.lock) }
+
+// UpdateError returns the error of the latest update, or "" if there was none.
+func (s *Dir) UpdateError() (string, error) {
+	text, err := os.ReadFile(filepath.Join(s.path, UpdateErrorFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return strings.ToValidUTF8(string(text), ""), err
+}
+
+// SetUpdateError stores the error of the latest update, or with "" that there was none.
+func (s *Dir) SetUpdateError(text string) error {
+	file := filepath.Join(s.path, UpdateErrorFile)
+	if text != "" {
+		return mtls.WriteSecret(file, []byte(text))
+	}
+	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

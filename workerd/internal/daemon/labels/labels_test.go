@@ -1,6 +1,6 @@
 //go:build linux
 
-package workerd
+package labels
 
 import (
 	"fmt"
@@ -25,24 +25,24 @@ func listed(labels []*pb.Label) string {
 func TestGivenLabelsWin(t *testing.T) {
 	found := []*pb.Label{{Name: "os", Value: "linux"}, {Name: "arch", Value: "amd64"}, {Name: "userns", Value: "yes"}}
 	for _, c := range []struct {
-		cfg  Config
-		want string
+		pairs []string
+		want  string
 	}{
-		{Config{}, "arch=amd64 os=linux userns=yes"},
-		{Config{Labels: []string{"userns=no", "gpu=a100"}}, "arch=amd64 gpu=a100 os=linux userns=no"},
-		{Config{Labels: []string{"obuilder=yes", "arch=riscv64"}}, "arch=riscv64 obuilder=yes os=linux userns=yes"},
+		{nil, "arch=amd64 os=linux userns=yes"},
+		{[]string{"userns=no", "gpu=a100"}, "arch=amd64 gpu=a100 os=linux userns=no"},
+		{[]string{"obuilder=yes", "arch=riscv64"}, "arch=riscv64 obuilder=yes os=linux userns=yes"},
 	} {
-		given, err := c.cfg.parseLabels()
-		if got := listed(withFound(given, found)); err != nil || got != c.want {
-			t.Errorf("%v: %s, %v; want %s", c.cfg.Labels, got, err, c.want)
+		given, err := Parse(c.pairs)
+		if got := listed(WithFound(given, found)); err != nil || got != c.want {
+			t.Errorf("%v: %s, %v; want %s", c.pairs, got, err, c.want)
 		}
 	}
-	var many Config
+	var many []string
 	for n := range maxLabels - 1 {
-		many.Labels = append(many.Labels, fmt.Sprintf("a%02d=x", n))
+		many = append(many, fmt.Sprintf("a%02d=x", n))
 	}
-	given, err := many.parseLabels()
-	if all := withFound(given, found); err != nil || len(all) != maxLabels || !strings.HasSuffix(listed(all), "a30=x os=linux") {
+	given, err := Parse(many)
+	if all := WithFound(given, found); err != nil || len(all) != maxLabels || !strings.HasSuffix(listed(all), "a30=x os=linux") {
 		t.Errorf("beside %d that are given: %s, %v", len(given), listed(all), err)
 	}
 }

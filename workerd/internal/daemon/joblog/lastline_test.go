@@ -1,4 +1,4 @@
-package workerd
+package joblog
 
 import (
 	"io"
@@ -20,7 +20,7 @@ func TestLogEndsOnceAfterARestart(t *testing.T) {
 		testenv.Must(t, err)
 		_, err = io.WriteString(log, before)
 		testenv.Must(t, err)
-		testenv.Must(t, ensureLastLine(log, "w", "Job succeeded"))
+		testenv.Must(t, EnsureLastLine(log, "w", "Job succeeded"))
 		got, err := io.ReadAll(io.NewSectionReader(log, 0, log.Size()))
 		testenv.Must(t, err)
 		if string(got) != want {

@@ -1,4 +1,4 @@
-package workerd
+package joblog
 
 import (
 	"strings"
@@ -42,7 +42,7 @@ func TestShortfallsAreNamed(t *testing.T) {
 			g.Reservation = &pb.Reservation{MemoryBytes: test.reserved}
 		}
 		spec := &pb.JobSpec{Limits: test.asked, Services: make([]*pb.Service, test.services)}
-		if got := strings.Join(warnOfShortfalls(spec, g, test.worker), "\n"); got != test.want {
+		if got := strings.Join(WarnOfShortfalls(spec, g, test.worker), "\n"); got != test.want {
 			t.Errorf("%v on %v: the warnings are %q, want %q", test.asked, test.worker, got, test.want)
 		}
 	}

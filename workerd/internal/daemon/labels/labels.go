@@ -1,4 +1,5 @@
-package workerd
+// Package labels makes the labels that a worker announces: the operator's, and those that describe its machine.
+package labels
 
 import (
 	"fmt"
@@ -11,10 +12,10 @@ import (
 // maxLabels is how many labels the cluster accepts from a worker.
 const maxLabels = 32
 
-// parseLabels parses the operator's name=value pairs and sorts them by name.
-func (c *Config) parseLabels() ([]*pb.Label, error) {
+// Parse parses the operator's name=value pairs and sorts them by name.
+func Parse(pairs []string) ([]*pb.Label, error) {
 	var labels []*pb.Label
-	for _, text := range c.Labels {
+	for _, text := range pairs {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
 			return nil, fmt.Errorf("--label %q: give name=value", text)
@@ -30,9 +31,9 @@ func (c *Config) parseLabels() ([]*pb.Label, error) {
 	return labels, nil
 }
 
-// withFound adds the detected labels in found to the operator's labels in given. A given label wins
+// WithFound adds the detected labels in found to the operator's labels in given. A given label wins
 // over a detected one of the same name, and detected labels are dropped once there are maxLabels.
-func withFound(given, found []*pb.Label) []*pb.Label {
+func WithFound(given, found []*pb.Label) []*pb.Label {
 	labels := slices.Clone(given)
 	for _, f := range found {
 		named := slices.ContainsFunc(given, func(l *pb.Label) bool { return l.Name == f.Name })

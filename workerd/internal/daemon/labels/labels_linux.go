@@ -1,4 +1,4 @@
-package workerd
+package labels
 
 import (
 	"runtime"
@@ -24,4 +24,5 @@ func machineLabels(files cgroup.Files) []*pb.Label {
 	return labels
 }
 
-func detectLabels() []*pb.Label { return machineLabels(cgroup.Machine) }
+// Detect returns the labels that describe this machine.
+func Detect() []*pb.Label { return machineLabels(cgroup.Machine) }

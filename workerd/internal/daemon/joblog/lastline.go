@@ -1,4 +1,5 @@
-package workerd
+// Package joblog has what the daemon itself adds to a job's log: warnings at its start, a long output, and its last line.
+package joblog
 
 import (
 	"bytes"
@@ -9,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// ensureLastLine makes a log that a restart has left open end as it would have without the restart.
+// EnsureLastLine makes a log that a restart has left open end as it would have without the restart.
 // The worker may have stopped within a line, or just after it had written the last one.
-func ensureLastLine(log *spool.Log, worker, last string) error {
+func EnsureLastLine(log *spool.Log, worker, last string) error {
 	missing := []byte("\n" + last + "\n")
 	tail := make([]byte, min(log.Size(), int64(len(missing))))
 	if _, err := log.ReadAt(tail, log.Size()-int64(len(tail))); err != nil && !errors.Is(err, io.EOF) {

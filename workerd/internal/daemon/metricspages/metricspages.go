@@ -1,4 +1,6 @@
-package workerd
+// Package metricspages serves the cluster's requests for the metrics of a worker and of its machine. It asks only
+// addresses on the loopback that the operator has named.
+package metricspages
 
 import (
 	"bytes"
@@ -36,18 +38,18 @@ const (
 	packedBytes = 1 << 20
 )
 
-// pages are the metrics pages that the cluster may request.
-type pages struct {
+// Pages are the metrics pages that the cluster may request.
+type Pages struct {
 	own    prometheus.Gatherer
 	others map[string]string // URLs on this machine, by name
 	client *http.Client
-	from   func(ctx context.Context, name string) (string, error) // if set, supplies all pages instead of own and others
+	From   func(ctx context.Context, name string) (string, error) // if set, supplies all pages instead of own and others
 }
 
-// newPages returns the worker's pages. Each of pairs is NAME=URL, and adds a page or replaces the
+// New returns the worker's pages. Each of pairs is NAME=URL, and adds a page or replaces the
 // default HostPage.
-func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
-	p := &pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTimeout}}
+func New(own prometheus.Gatherer, pairs []string) (*Pages, error) {
+	p := &Pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTimeout}}
 	for _, pair := range pairs {
 		name, where, _ := strings.Cut(pair, "=")
 		if err := checkPage(name, where); err != nil {
@@ -83,13 +85,13 @@ func checkPage(name, where string) error {
 	return nil
 }
 
-// gzippedPage returns a page, gzipped.
-func (p *pages) gzippedPage(ctx context.Context, name string) ([]byte, error) {
+// Gzipped returns a page, gzipped.
+func (p *Pages) Gzipped(ctx context.Context, name string) ([]byte, error) {
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	write := p.relayPage
 	switch {
-	case p.from != nil:
+	case p.From != nil:
 		write = p.writePage
 	case name == MetricsPage:
 		write = p.gatherOwnMetrics
@@ -103,10 +105,10 @@ func (p *pages) gzippedPage(ctx context.Context, name string) ([]byte, error) {
 	return packed.Bytes(), nil
 }
 
-func (p *pages) writePage(ctx context.Context, name string, to io.Writer) error {
+func (p *Pages) writePage(ctx context.Context, name string, to io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, pageTimeout, fmt.Errorf("the worker did not answer within %v: check its log", pageTimeout))
 	defer cancel()
-	text, err := p.from(ctx, name)
+	text, err := p.From(ctx, name)
 	if err == nil && len(text) > pageBytes {
 		err = fmt.Errorf("it has more than %d bytes", pageBytes)
 	}
@@ -117,7 +119,7 @@ func (p *pages) writePage(ctx context.Context, name string, to io.Writer) error 
 	return err
 }
 
-func (p *pages) gatherOwnMetrics(_ context.Context, _ string, to io.Writer) error {
+func (p *Pages) gatherOwnMetrics(_ context.Context, _ string, to io.Writer) error {
 	families, err := p.own.Gather()
 	if err != nil {
 		return fmt.Errorf("gather metrics: %w", err)
@@ -131,7 +133,7 @@ func (p *pages) gatherOwnMetrics(_ context.Context, _ string, to io.Writer) erro
 	return nil
 }
 
-func (p *pages) relayPage(ctx context.Context, name string, to io.Writer) error {
+func (p *Pages) relayPage(ctx context.Context, name string, to io.Writer) error {
 	where, ok := p.others[name]
 	if !ok {
 		all := append(slices.Sorted(maps.Keys(p.others)), MetricsPage)

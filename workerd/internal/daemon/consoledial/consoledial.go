@@ -1,4 +1,5 @@
-package workerd
+// Package consoledial opens the streams with which a worker answers the tickets of consoles.
+package consoledial
 
 import (
 	"context"
@@ -12,10 +13,11 @@ import (
 	"github.com/weirbuild/weir/workerd/session"
 )
 
-// consoleDialer opens the streams of all consoles on one connection, which lasts as long as the session.
+// Dialer opens the streams of all consoles on one connection, which lasts as long as the session.
 // Through a load balancer, each stream has its own connection instead.
-type consoleDialer struct {
-	worker *Worker
+type Dialer struct {
+	Pool, Worker string
+	Link         func() *session.Link // returns the link of the worker's present session, or nil
 
 	mu        sync.Mutex
 	link      *session.Link
@@ -24,9 +26,9 @@ type consoleDialer struct {
 	closeConn context.CancelFunc
 }
 
-// answerTicket implements consoles.Dial.
-func (d *consoleDialer) answerTicket(ctx context.Context, ticket string) (console.Stream, error) {
-	link := d.worker.session.Link()
+// AnswerTicket implements consoles.Dial.
+func (d *Dialer) AnswerTicket(ctx context.Context, ticket string) (console.Stream, error) {
+	link := d.Link()
 	if link == nil {
 		return nil, errors.New("the session has ended")
 	}
@@ -38,8 +40,7 @@ func (d *consoleDialer) answerTicket(ctx context.Context, ticket string) (consol
 	if err != nil {
 		return nil, err
 	}
-	cfg := &d.worker.cfg
-	return stream, stream.Send(&pb.ConsoleMessage{Hello: &pb.ConsoleHello{Pool: cfg.Pool, Name: cfg.Name, Ticket: ticket, Relay: link.Relay}})
+	return stream, stream.Send(&pb.ConsoleMessage{Hello: &pb.ConsoleHello{Pool: d.Pool, Name: d.Worker, Ticket: ticket, Relay: link.Relay}})
 }
 
 // openOnOwnConn opens a stream on a new connection, which closes when ctx ends. A shared connection
@@ -52,7 +53,7 @@ func openOnOwnConn(ctx context.Context, link *session.Link) (console.Stream, err
 	return pb.NewConsoleServiceClient(conn).Answer(ctx)
 }
 
-func (d *consoleDialer) openOnSharedConn(ctx context.Context, link *session.Link) (console.Stream, error) {
+func (d *Dialer) openOnSharedConn(ctx context.Context, link *session.Link) (console.Stream, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var stream console.Stream
@@ -72,7 +73,7 @@ func (d *consoleDialer) openOnSharedConn(ctx context.Context, link *session.Link
 	return stream, nil
 }
 
-func (d *consoleDialer) dialLink(link *session.Link) (err error) {
+func (d *Dialer) dialLink(link *session.Link) (err error) {
 	if d.closeConn != nil {
 		d.closeConn()
 	}
@@ -86,7 +87,7 @@ func (d *consoleDialer) dialLink(link *session.Link) (err error) {
 }
 
 // openStream opens a stream that ends with ctx, or with the connection.
-func (d *consoleDialer) openStream(ctx context.Context) (console.Stream, error) {
+func (d *Dialer) openStream(ctx context.Context) (console.Stream, error) {
 	streamCtx, end := context.WithCancel(d.connCtx)
 	context.AfterFunc(ctx, end)
 	return pb.NewConsoleServiceClient(d.conn).Answer(streamCtx)

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package workerd
+package credentials
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package workerd
+package labels
 
 import (
 	"runtime"
@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func detectLabels() []*pb.Label {
+// Detect returns the labels that describe this machine.
+func Detect() []*pb.Label {
 	labels := []*pb.Label{{Name: "os", Value: runtime.GOOS}, {Name: "arch", Value: runtime.GOARCH}}
 	if v := kernelVersion(kernelRelease()); v != "" {
 		labels = append(labels, &pb.Label{Name: "kernel", Value: v})

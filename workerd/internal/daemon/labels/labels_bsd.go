@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package workerd
+package labels
 
 import "golang.org/x/sys/unix"
 
