@@ -17,7 +17,7 @@ type gitDir struct {
 	dir     string
 	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
-	untracked []string // the names from listFiles that are not in git's index, in no order
+	isUntracked map[string]bool // the names from listFiles that are not in git's index
 
 	stillIgnored NameSet // names from StillIgnoredFile; set by listFilesAndStillIgnored
 	prefix       string  // path from the repository's root to dir, which the names in stillIgnored start with
@@ -103,9 +103,9 @@ func (g *gitDir) listExecutables(ctx context.Context) (map[string]bool, error) {
 	return names, err
 }
 
-// listTrackedAndUntracked returns the sorted names that git tracks or would add, and sets g.untracked.
+// listTrackedAndUntracked returns the sorted names that git tracks or would add, and sets g.isUntracked.
 func (g *gitDir) listTrackedAndUntracked(ctx context.Context) (names []string, err error) {
-	names, g.untracked, err = g.runTaggedLsFiles(ctx, "--cached")
+	names, g.isUntracked, err = g.runTaggedLsFiles(ctx, "--cached")
 	return names, err
 }
 
@@ -114,7 +114,8 @@ func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, e
 	return names, err
 }
 
-func (g *gitDir) runTaggedLsFiles(ctx context.Context, options ...string) (names, untracked []string, err error) {
+func (g *gitDir) runTaggedLsFiles(ctx context.Context, options ...string) (names []string, isUntracked map[string]bool, err error) {
+	isUntracked = map[string]bool{}
 	out, err := g.runGit(ctx, "", append([]string{"ls-files", "-z", "-t", "--others", "--exclude-standard"}, options...)...)
 	for line := range strings.SplitSeq(out, "\x00") {
 		tag, name, ok := strings.Cut(strings.TrimSuffix(line, "/"), " ")
@@ -123,11 +124,11 @@ func (g *gitDir) runTaggedLsFiles(ctx context.Context, options ...string) (names
 		}
 		names = append(names, name)
 		if tag == "?" {
-			untracked = append(untracked, name)
+			isUntracked[name] = true
 		}
 	}
 	slices.SortFunc(names, CompareNames)
-	return slices.Compact(names), untracked, err // a file with a merge conflict is listed several times
+	return slices.Compact(names), isUntracked, err // a file with a merge conflict is listed several times
 }
 
 // runGit runs git in the directory. It tries again if a directory was moved or removed just as git

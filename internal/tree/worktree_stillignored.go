@@ -22,9 +22,6 @@ import (
 // treats as still ignored. Each HeldEntry in it ends with a zero byte.
 const StillIgnoredFile = "weir-unignored"
 
-// StillIgnoredReason tells the user why a still ignored file is not sent, and how to allow sending it.
-const StillIgnoredReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
-
 // HeldEntry is an entry of StillIgnoredFile. HeldFile, HeldInAdvance and HeldDir make its three forms.
 type HeldEntry string
 
@@ -130,28 +127,4 @@ func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, 
 
 func (g *gitDir) isStillIgnored(name string) bool {
 	return len(g.stillIgnored) > 0 && (g.stillIgnored.Covers(g.prefix+name) || g.stillIgnored[HeldDir(g.prefix+name)])
-}
-
-// dropStillIgnored takes the still ignored names out of a listing, unless git tracks them, and passes them to skip.
-func (g *gitDir) dropStillIgnored(ctx context.Context, names []string, skip func(name string)) ([]string, error) {
-	if !slices.ContainsFunc(names, g.isStillIgnored) {
-		return names, nil
-	}
-	out, err := g.runGit(ctx, "", "ls-files", "-z", "--cached")
-	if err != nil {
-		return nil, err
-	}
-	isTracked := map[string]bool{}
-	for name := range strings.SplitSeq(out, "\x00") {
-		isTracked[name] = true
-	}
-	var kept []string
-	for _, name := range names {
-		if g.isStillIgnored(name) && !isTracked[name] {
-			skip(name)
-		} else {
-			kept = append(kept, name)
-		}
-	}
-	return kept, nil
 }

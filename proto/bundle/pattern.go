@@ -186,10 +186,11 @@ func Filter(entries []Entry, patterns []string) (selected []Entry, unmatched []s
 // Selects reports whether the patterns of a job's artifacts select a name. Invalid patterns select nothing.
 func Selects(patterns []string, name string) bool {
 	set, err := parsePatterns(patterns)
-	if err != nil || len(set.include) == 0 {
-		return false
-	}
-	isSelected, _ := set.classify(name)
+	return err == nil && set.selects(name)
+}
+
+func (s *patternSet) selects(name string) bool {
+	isSelected, _ := s.classify(name)
 	return isSelected
 }
 

@@ -33,6 +33,9 @@ type Selection struct {
 	// Untracked lists the files and links of a working tree that git does not track, and that no
 	// pattern of TreeOptions.Include names. It has the order of Entries.
 	Untracked []string
+	// Doubtful lists the entries of a working tree that may be secrets, with the reasons. The caller must refuse
+	// the selection, or take them out.
+	Doubtful []Skipped
 
 	added map[string][]byte // content of the files from AddFile, by name
 }

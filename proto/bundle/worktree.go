@@ -8,23 +8,26 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
 // WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
 // repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
-// its repository ignores all of it, dir is treated as the top of a new repository. Untracked files
-// are skipped if git stopped ignoring them during a `weir exec` command (see tree.StillIgnoredFile).
+// its repository ignores all of it, dir is treated as the top of a new repository. Package sendrule
+// decides about each file.
 func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
 	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
 }
 
 // TreeOptions are the options of WorkingTreeWith.
 type TreeOptions struct {
-	// Include has patterns (see CheckPattern) of further files to select, although git ignores them.
+	// Include has patterns (see CheckPattern) of further files to select, although git ignores them,
+	// or they are doubtful.
 	Include     []string
 	ListIgnored bool // fill in Selection.Ignored
 	EmptyDirs   bool // also select empty directories that git does not ignore
 	Stamps      bool // compute Entry.Stamp for each file
+	sendrule.Circumstances
 }
 
 // WorkingTreeWith is WorkingTree with options.
@@ -65,7 +68,8 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 		if hasComponent(name, ".git") {
 			return false, false
 		}
-		return set.classify(name)
+		isIncluded, search := set.classify(name)
+		return sendrule.Decide(sendrule.Facts{IsIgnored: true, IsIncluded: isIncluded}).Action == sendrule.Send, search
 	})
 	if err != nil {
 		return err
@@ -81,7 +85,7 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	sortEntries(all.Entries)
 	all.Skipped = slices.DeleteFunc(all.Skipped, func(skipped Skipped) bool {
 		_, found := findEntry(all.Entries, skipped.Name)
-		return found && skipped.Reason == tree.StillIgnoredReason
+		return found && skipped.Reason == sendrule.HeldReason
 	})
 	all.Unmatched = listUnmatched(set.include)
 	all.Skipped = append(all.Skipped, more.selection.Skipped...)
@@ -98,8 +102,22 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 
 // addWorkingTree adds the files that belong to a working tree.
 func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOptions) error {
+	included, err := parsePatterns(o.Include)
+	if err != nil {
+		return err
+	}
+	examiner := sendrule.NewExaminer(root.Name(), o.Circumstances, included.selects)
 	working := &tree.WorkingTree{Root: root, ListsIgnored: o.ListIgnored, AllDirs: o.EmptyDirs, IndexModes: s.lacksModes, Skip: s.skipName}
 	s.getsParents = true
+	working.Admit = func(name string, info fs.FileInfo, standing tree.Standing) bool {
+		if info.IsDir() { // each file in it gets its own answer, unless the whole directory is held
+			return s.applyAnswer(name, sendrule.Decide(sendrule.Facts{IsTracked: standing.IsTracked, IsHeld: standing.IsHeld}))
+		}
+		if !standing.IsTracked {
+			s.selection.Untracked = append(s.selection.Untracked, name)
+		}
+		return s.applyAnswer(name, sendrule.Decide(examiner.Examine(name, info, standing)))
+	}
 	working.Visit = func(name string, info fs.FileInfo, isExecutable bool) error {
 		err := s.addEntry(name, info)
 		if err == nil && isExecutable && info.Mode().IsRegular() {
@@ -107,16 +125,30 @@ func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOpti
 		}
 		return err
 	}
-	err := working.List(ctx)
+	err = working.List(ctx)
 	s.selection.Repositories = working.Repositories
 	s.selection.Ignored = working.Ignored
 	sortEntries(s.selection.Entries)
-	s.selection.Untracked = slices.DeleteFunc(working.Untracked, func(name string) bool {
-		i, found := findEntry(s.selection.Entries, name)
-		return !found || s.selection.Entries[i].Type == Dir
-	})
+	isMissing := func(name string) bool {
+		_, found := findEntry(s.selection.Entries, name)
+		return !found
+	}
+	s.selection.Untracked = slices.DeleteFunc(s.selection.Untracked, isMissing)
+	s.selection.Doubtful = slices.DeleteFunc(s.selection.Doubtful, func(f Skipped) bool { return isMissing(f.Name) })
 	slices.SortFunc(s.selection.Untracked, compareNames)
 	return err
+}
+
+// applyAnswer notes the reason of an answer, and reports whether the name gets an entry.
+func (s *selector) applyAnswer(name string, answer sendrule.Answer) bool {
+	switch answer.Action {
+	case sendrule.LeaveOut:
+		s.skipName(name, answer.Reason)
+		return false
+	case sendrule.Doubtful:
+		s.selection.Doubtful = append(s.selection.Doubtful, Skipped{Name: name, Reason: answer.Reason})
+	}
+	return true
 }
 
 func sortEntries(entries []Entry) {

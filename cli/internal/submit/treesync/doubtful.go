@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
 // doubtfulAdvice has no flag that is ready to paste: one for a directory would also send what is put there later.
@@ -36,7 +37,7 @@ func planDoubtful(files []bundle.Skipped) (planned []*pb.DoubtfulFile) {
 		planned = append(planned, &pb.DoubtfulFile{Name: ui.DisplayName(f.Name), Reason: f.Reason})
 	}
 	slices.SortStableFunc(planned, func(a, b *pb.DoubtfulFile) int {
-		return slices.Index(upload.Doubts, a.Reason) - slices.Index(upload.Doubts, b.Reason)
+		return slices.Index(sendrule.Doubts, a.Reason) - slices.Index(sendrule.Doubts, b.Reason)
 	})
 	return planned
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
 const (
-	ignoredReason   = "git ignores it; --include sends it"
 	withdrawnReason = "unpushed commits have written and removed it, so it may be a secret"
 
 	partlyReadableRemark = "; but the job can read some of its files from .git"
@@ -87,7 +87,7 @@ func (o *FileOptions) addWithheldFiles(plan *pb.UploadPlan, isReadable map[strin
 		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(name), Reason: reason})
 	}
 	for _, name := range o.sent.Preview.Selection.Ignored {
-		withhold(name, ignoredReason)
+		withhold(name, sendrule.IgnoredReason)
 	}
 	for _, s := range o.sent.Preview.Selection.Skipped {
 		withhold(s.Name, ui.Clean(s.Reason))

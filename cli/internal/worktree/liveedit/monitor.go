@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
 const (
@@ -300,7 +301,7 @@ func listGitDirs(repositories []gitexport.Repository) (dirs []string) {
 // isGitState reports whether a file in one of git's directories may affect the export. Lock files
 // and weir's own files do not.
 func isGitState(base string) bool {
-	isOwn := strings.Contains(base, "weir-workspace") || strings.Contains(base, tree.StillIgnoredFile) || strings.Contains(base, upload.WrittenFile)
+	isOwn := strings.Contains(base, "weir-workspace") || strings.Contains(base, tree.StillIgnoredFile) || strings.Contains(base, sendrule.WrittenFile)
 	return !strings.HasSuffix(base, ".lock") && !isOwn
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
 // This file writes changes back while a job still runs: at a shell's prompts, and when a command
@@ -86,7 +87,7 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 	applied, taken, err := f.sent.WriteBackAtPrompt(ctx, f.options.Job, changes)
 	applied.Skipped = slices.DeleteFunc(applied.Skipped, func(s bundle.Skipped) bool { return f.refusals[s.Name] != nil })
 	for _, name := range applied.Unignored {
-		f.isSkipped[bundle.Skipped{Name: name, Reason: tree.StillIgnoredReason}] = true
+		f.isSkipped[bundle.Skipped{Name: name, Reason: sendrule.HeldReason}] = true
 	}
 	f.options.WroteBack(applied)
 	return taken, err

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/sendrule"
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
@@ -81,8 +82,8 @@ func makeTreeOfCases(t *testing.T, capability string, isInCI bool) Options {
 	runScript(t, o.Dir, `git init -q; echo /ignored >.gitignore; git add .gitignore tracked; git init -q nested; git -C nested add .`)
 	testenv.Must(t, tree.ChangeStillIgnored(t.Context(), o.Dir, tree.NameSet{tree.HeldInAdvance("held"): true}))
 	if isInCI {
-		testenv.Must(t, RecordWritten(t.Context(), o.Dir, written["download"]))
-		testenv.Must(t, RecordWritten(t.Context(), o.Dir, written["change"]))
+		testenv.Must(t, sendrule.RecordWritten(t.Context(), o.Dir, written["download"]))
+		testenv.Must(t, sendrule.RecordWritten(t.Context(), o.Dir, written["change"]))
 	}
 	return o
 }
@@ -101,7 +102,8 @@ type answers map[string]string
 
 func (a answers) addSkipped(skipped []bundle.Skipped) {
 	words := map[string]string{
-		SecretDoubt: "secret", CapabilityDoubt: "cap", PrivateDoubt: "private", CIDoubt: "ci", tree.StillIgnoredReason: "held",
+		sendrule.SecretDoubt: "secret", sendrule.CapabilityDoubt: "cap", sendrule.PrivateDoubt: "private",
+		sendrule.CIDoubt: "ci", sendrule.HeldReason: "held",
 	}
 	for _, s := range skipped {
 		a[s.Name] = "unknown"
@@ -148,9 +150,7 @@ func askShell(t *testing.T, o Options, atJob []tree.File) answers {
 }
 
 func TestAnswersOfAllCallers(t *testing.T) {
-	if startUmask&0o044 == 0o044 {
-		t.Skip("no file is private under this umask")
-	}
+	needUsualUmask(t)
 	store := uploadtest.NewStore(t)
 	cluster := clustertest.Start(t, clustertest.Options{Nodes: 1})
 	cluster.NewPool("linux", &pb.PoolConfig{})

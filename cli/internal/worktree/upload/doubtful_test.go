@@ -8,16 +8,24 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/upload/uploadtest"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/sendrule"
 )
 
-func TestDoubtfulFilesAreUntrackedInTheirOwnRepository(t *testing.T) {
-	if startUmask&0o044 == 0o044 {
+func needUsualUmask(t *testing.T) {
+	mask := syscall.Umask(0o077)
+	syscall.Umask(mask)
+	if mask&0o044 == 0o044 {
 		t.Skip("no file is private under this umask")
 	}
+}
+
+func TestDoubtfulFilesAreUntrackedInTheirOwnRepository(t *testing.T) {
+	needUsualUmask(t)
 	dir := t.TempDir()
 	script := exec.Command("sh", "-ec", `git init -q; git init -q nested; mkdir dir; echo ignored >.gitignore
 		touch 'a b' tracked ignored named dir/key nested/tracked nested/key; chmod 600 'a b' tracked ignored named */key nested/tracked
@@ -42,7 +50,7 @@ func TestDoubtfulFilesAreUntrackedInTheirOwnRepository(t *testing.T) {
 	}
 	expect(false, "a b", "dir/key", "nested/key")
 	expect(true, "a b", "dir/key", "link", "nested/key", "nested/out", "open")
-	testenv.Must(t, RecordWritten(t.Context(), dir, []string{"a b", "link", "nested/out", "open"}))
+	testenv.Must(t, sendrule.RecordWritten(t.Context(), dir, []string{"a b", "link", "nested/out", "open"}))
 	expect(true, "a b", "dir/key", "nested/key")
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "open"), []byte("hush"), 0o644))
 	expect(true, "a b", "dir/key", "nested/key", "open")

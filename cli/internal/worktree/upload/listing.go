@@ -50,17 +50,17 @@ func (l *Listing) describeEntries(ctx context.Context, repositories []gitexport.
 		return err
 	}
 	l.Files = s.files
-	var doubtful []tree.File
+	var suspects []tree.File
 	for old, f := range tree.Pair(l.Before, l.Files) {
 		switch {
 		case old == nil || f == nil || old.Type != tree.Regular || f.Type != tree.Regular:
 		case f.Stamp != 0 && f.Stamp == old.Stamp:
 			f.Size, f.Digest, f.Flags = old.Size, old.Digest, old.Flags
 		default:
-			doubtful = append(doubtful, *old)
+			suspects = append(suspects, *old)
 		}
 	}
-	_, err = s.readUnknown(ctx, doubtful)
+	_, err = s.readUnknown(ctx, suspects)
 	return err
 }
 

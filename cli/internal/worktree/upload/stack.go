@@ -77,11 +77,11 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	if err := s.listFiles(ctx, entries); err != nil {
 		return err
 	}
-	doubtful, err := s.recallFiles()
+	suspects, err := s.recallFiles()
 	if err != nil {
 		return err
 	}
-	hasNewStamps, err := s.readUnknown(ctx, doubtful)
+	hasNewStamps, err := s.readUnknown(ctx, suspects)
 	if err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (s *stack) saltStamps() {
 
 // recallFiles merges the saved state of the last upload into s.files. It returns the saved versions
 // of the files whose stamps do not prove them unchanged, and which must be read to compare.
-func (s *stack) recallFiles() (doubtful []tree.File, err error) {
+func (s *stack) recallFiles() (suspects []tree.File, err error) {
 	var removed []tree.File
 	rest := s.files
 	hasBegun := false
@@ -228,7 +228,7 @@ func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 			rest[0].Size, rest[0].Digest, rest[0].Flags = old.Size, old.Digest, old.Flags
 			keepLayers(&rest[0], old)
 		case old.Type == tree.Regular:
-			doubtful = append(doubtful, *old)
+			suspects = append(suspects, *old)
 		}
 	})
 	if err != nil && !hasBegun { // no usable state, so send everything
@@ -239,7 +239,7 @@ func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 		s.files = append(s.files, removed...)
 		tree.Sort(s.files)
 	}
-	return doubtful, err
+	return suspects, err
 }
 
 // keepLayers copies the layer numbers from old to f if the file is unchanged, so that it is not
@@ -254,9 +254,9 @@ func keepLayers(f, old *tree.File) {
 	}
 }
 
-// readUnknown reads the doubtful files whose size is unchanged, to find out whether their content
+// readUnknown reads the suspect files whose size is unchanged, to find out whether their content
 // changed. It reports whether any file has a new stamp that is worth saving.
-func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNewStamps bool, err error) {
+func (s *stack) readUnknown(ctx context.Context, suspects []tree.File) (hasNewStamps bool, err error) {
 	var unknown []*tree.File
 	for i := range s.files {
 		f := &s.files[i]
@@ -268,8 +268,8 @@ func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNewSt
 	if err := s.convertLineEnds(ctx, unknown); err != nil {
 		return false, err
 	}
-	for i := range doubtful {
-		old := &doubtful[i]
+	for i := range suspects {
+		old := &suspects[i]
 		f := tree.Find(s.files, old.Name)
 		if f.Size != old.Size {
 			continue

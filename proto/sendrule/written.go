@@ -1,4 +1,4 @@
-package upload
+package sendrule
 
 import (
 	"context"
@@ -21,20 +21,14 @@ const WrittenFile = "weir-written"
 // RecordWritten adds files that have just come from a job to the WrittenFile of their repositories. The names are
 // relative to dir.
 func RecordWritten(ctx context.Context, dir string, names []string) error {
-	type place struct{ repoRoot, prefix string }
-	places := map[string]place{}
+	locator := newLocator(dir)
 	isWritten := map[string]map[string]bool{} // by the repository's root, and the name in it
 	for _, name := range names {
-		parent, base := filepath.Split(filepath.Join(dir, filepath.FromSlash(name)))
-		p, isKnown := places[parent]
-		if !isKnown {
-			p.repoRoot, p.prefix = gitcmd.FindRootAndPrefix(parent)
-			places[parent] = p
+		repoRoot, inRepository := locator.locateFile(name)
+		if isWritten[repoRoot] == nil {
+			isWritten[repoRoot] = map[string]bool{}
 		}
-		if isWritten[p.repoRoot] == nil {
-			isWritten[p.repoRoot] = map[string]bool{}
-		}
-		isWritten[p.repoRoot][p.prefix+base] = true
+		isWritten[repoRoot][inRepository] = true
 	}
 	delete(isWritten, "") // these files are in no repository
 	for repoRoot, names := range isWritten {
@@ -84,6 +78,51 @@ func readWritten(repoRoot string) map[string]tree.Digest {
 		}
 	}
 	return digests
+}
+
+// writtenIndex looks up the files of one directory in the WrittenFile of their repositories.
+type writtenIndex struct {
+	locator *locator
+	digests map[string]map[string]tree.Digest // by the repository's root, and the name in it
+}
+
+func newWrittenIndex(dir string) *writtenIndex {
+	return &writtenIndex{locator: newLocator(dir), digests: map[string]map[string]tree.Digest{}}
+}
+
+// isAsWritten reports whether weir itself has put a file's content there.
+func (w *writtenIndex) isAsWritten(name string) bool {
+	repoRoot, inRepository := w.locator.locateFile(name)
+	if repoRoot != "" && w.digests[repoRoot] == nil {
+		w.digests[repoRoot] = readWritten(repoRoot)
+	}
+	written, isKnown := w.digests[repoRoot][inRepository]
+	if !isKnown {
+		return false
+	}
+	now, err := digestLocal(repoRoot, inRepository)
+	return err == nil && now == written
+}
+
+// locator finds the repositories of the files in one directory.
+type locator struct {
+	dir    string
+	places map[string]place // by a file's parent directory
+}
+
+type place struct{ repoRoot, prefix string }
+
+func newLocator(dir string) *locator { return &locator{dir: dir, places: map[string]place{}} }
+
+// locateFile returns the root of a file's repository, or "" if it is in none, and the file's name there.
+func (l *locator) locateFile(name string) (repoRoot, inRepository string) {
+	parent, base := filepath.Split(filepath.Join(l.dir, filepath.FromSlash(name)))
+	p, isKnown := l.places[parent]
+	if !isKnown {
+		p.repoRoot, p.prefix = gitcmd.FindRootAndPrefix(parent)
+		l.places[parent] = p
+	}
+	return p.repoRoot, p.prefix + base
 }
 
 // digestLocal returns the digest of a file's content, or of a link's target.

@@ -1,4 +1,4 @@
-package upload
+package sendrule
 
 import "io/fs"
 
