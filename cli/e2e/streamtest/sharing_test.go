@@ -31,7 +31,7 @@ func TestSecondCommands(t *testing.T) {
 		"staged":          commandDoesNotStartOnAnothersIndex,
 		"shell's git":     joiningCommandGetsUsersGit,
 		"overlap":         laterCommandKeepsItsChanges,
-		"doubtful":        cancellationIsToldToOthers,
+		"others are told": cancellationIsToldToOthers,
 		"resized window":  resizedShellTakesNothing,
 	})
 }

@@ -29,32 +29,32 @@ type source struct {
 // node with the lowest id fetches from other zones on behalf of the rest. A node asks only a lower
 // id to fetch for it, so nodes never wait for each other in a cycle.
 func (l layout) orderSources(holders []raftnode.NodeID, fetches *speeds, now time.Time) []source {
-	var near, mates, far, doubtful []source
+	var near, mates, far, unreliable []source
 	for _, m := range l.members {
 		src := source{Member: m, isInZone: l.zones.Together(l.self, m.ID)}
 		isHolder := slices.Contains(holders, m.ID)
-		isDoubtful := m.Health == raftnode.Silent || fetches.of(m.ID).hasFailed(now)
+		isUnreliable := m.Health == raftnode.Silent || fetches.of(m.ID).hasFailed(now)
 		switch {
 		case m.ID == l.self:
-		case isHolder && isDoubtful:
-			doubtful = append(doubtful, src)
+		case isHolder && isUnreliable:
+			unreliable = append(unreliable, src)
 		case isHolder && l.far[m.ID]:
 			far = append(far, src)
 		case isHolder:
 			near = append(near, src)
-		case src.isInZone && !isDoubtful:
+		case src.isInZone && !isUnreliable:
 			mates = append(mates, src)
 		}
 	}
 	asGiven := func(a, b source) int { return cmp.Compare(slices.Index(holders, a.ID), slices.Index(holders, b.ID)) }
 	rate := func(src source) float64 { return min(fetches.of(src.ID).rate(now), slowLinkRate) }
 	slices.SortFunc(near, asGiven)
-	slices.SortFunc(doubtful, asGiven)
+	slices.SortFunc(unreliable, asGiven)
 	slices.SortFunc(far, func(a, b source) int { return cmp.Or(cmp.Compare(rate(b), rate(a)), asGiven(a, b)) })
 	if len(far) > 0 {
 		near = l.appointFetcher(append(near, mates...), far)
 	}
-	return slices.Concat(near, far, doubtful)
+	return slices.Concat(near, far, unreliable)
 }
 
 // appointFetcher picks the node with the lowest id in this zone to fetch from the far sources, and

@@ -87,13 +87,13 @@ func (s *spread) endTransfer(id raftnode.NodeID, isStored bool, now time.Time) {
 const (
 	voterRank = iota
 	nonvoterRank
-	doubtfulRank
+	unreliableRank
 )
 
 func (s *spread) rank(m raftnode.Member, now time.Time) int {
 	switch {
 	case m.Health == raftnode.Silent, s.speeds.of(m.ID).hasFailed(now):
-		return doubtfulRank
+		return unreliableRank
 	case !m.Voter:
 		return nonvoterRank
 	}

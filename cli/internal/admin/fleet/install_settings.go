@@ -170,8 +170,8 @@ func formatList(items []string) (text string) {
 func (in *installer) describeSettingsDoubts() string {
 	var names []string
 	for _, m := range in.machines {
-		isDoubtful := func(c setup.CarriedSetting) bool { return c.LeftOut != "" || c.Remark != "" }
-		if len(m.carried.Files) > 0 || slices.ContainsFunc(m.carried.Settings, isDoubtful) {
+		needsLook := func(c setup.CarriedSetting) bool { return c.LeftOut != "" || c.Remark != "" }
+		if len(m.carried.Files) > 0 || slices.ContainsFunc(m.carried.Settings, needsLook) {
 			names = append(names, m.node.Name)
 		}
 	}

@@ -70,7 +70,7 @@ type planner struct {
 // is known of the unchanged files into the upload's list.
 func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace) (*plan, error) {
 	p := &planner{last: last, upload: upload, request: request}
-	if err := digestDoubtful(ctx, last, upload); err != nil {
+	if err := digestSuspects(ctx, last, upload); err != nil {
 		return nil, err
 	}
 	hasLeavers := false

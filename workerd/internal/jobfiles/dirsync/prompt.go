@@ -156,7 +156,7 @@ func (t *Tracker) doubtOffered() {
 	if t.offered == nil {
 		return
 	}
-	doubtful := map[string]tree.File{}
+	unconfirmed := map[string]tree.File{}
 	for old, f := range tree.Diff(t.files, t.offered.files) {
 		file := *cmp.Or(f, old)
 		file.Stamp = 0
@@ -164,9 +164,9 @@ func (t *Tracker) doubtOffered() {
 			file.Digest = tree.Digest{}
 		}
 		if !tree.IsInGit(file.Name) && !t.authorsByName[file.Name].staysOnWorker() {
-			doubtful[file.Name] = file
+			unconfirmed[file.Name] = file
 		}
 	}
 	t.offered = nil
-	t.patchRecord(doubtful)
+	t.patchRecord(unconfirmed)
 }

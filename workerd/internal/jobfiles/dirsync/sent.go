@@ -39,10 +39,10 @@ func groupByLayer(upload *layers.Tree, files []*tree.File) []map[string]*tree.Fi
 	return groups
 }
 
-// digestDoubtful finds the digests of the upload's files that may be on disk already, or that a refused change may
+// digestSuspects finds the digests of the upload's files that may be on disk already, or that a refused change may
 // override. If a file comes from the same layer as before, it is the same; otherwise only its content can tell.
-func digestDoubtful(ctx context.Context, last *Record, upload *layers.Tree) error {
-	var doubtful []*tree.File
+func digestSuspects(ctx context.Context, last *Record, upload *layers.Tree) error {
+	var suspects []*tree.File
 	for old, f := range tree.Pair(last.files, upload.Files) {
 		if old == nil || f == nil || f.Type != tree.Regular {
 			continue
@@ -53,10 +53,10 @@ func digestDoubtful(ctx context.Context, last *Record, upload *layers.Tree) erro
 		case hasSameSize && hasSameLayer:
 			f.Digest = old.Digest
 		case hasSameSize, old.Flags&(byLastCommand|onlyHere) != 0:
-			doubtful = append(doubtful, f)
+			suspects = append(suspects, f)
 		}
 	}
-	return readSentFiles(ctx, upload, doubtful, func(f *tree.File, content io.Reader) (err error) {
+	return readSentFiles(ctx, upload, suspects, func(f *tree.File, content io.Reader) (err error) {
 		f.Digest, _, err = tree.DigestContent(content)
 		return err
 	})

@@ -51,12 +51,12 @@ func (s *serviceNetwork) probeService(v *service) {
 	v.enterState(serviceReady)
 }
 
-// doubtfulAnswer is an answer on a port that counts only if it is still there after setupServerWait.
-type doubtfulAnswer struct{ first time.Time }
+// tentativeAnswer is an answer on a port that counts only if it is still there after setupServerWait.
+type tentativeAnswer struct{ first time.Time }
 
 // hasHeld reports whether the port has answered for long enough to count. isThere probes the port.
 // If isLate is set, the job's timeout has passed, and a single answer is enough.
-func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
+func (a *tentativeAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 	if isLate || (!a.first.IsZero() && time.Since(a.first) >= setupServerWait) {
 		return isThere()
 	}
@@ -71,7 +71,7 @@ func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 // service ends or the timeout passes first.
 func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 	tick := time.Tick(portPollInterval)
-	var loopback, foreign doubtfulAnswer
+	var loopback, foreign tentativeAnswer
 	for ctx, p := s.life, uint16(port); ; {
 		isLate := v.hasReached(serviceOverdue)
 		isOwn := s.mayOwnPort(v, p)
