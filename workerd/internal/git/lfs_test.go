@@ -236,6 +236,20 @@ func TestWorkerWithoutLFSPassesOnPointers(t *testing.T) {
 	}
 }
 
+func TestPointersAreFoundByTheirContent(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	b.lfs = false
+	r := s.repo(t, "project")
+	pointer := s.startLFS().pointer("a file", true)
+	for _, attribute := range []string{"binary", "-diff"} {
+		_, _, err := b.checkout(t.Context(), r.url, r.commitAndPush(".gitattributes", "*.bin filter=lfs "+attribute+"\n", "\u00e4.bin", pointer))
+		wantFailure(t, err, "this worker has no git-lfs")
+	}
+	archive := "\x00header\n" + pointer
+	dir, _ := b.mustCheckout(t, r.url, r.commitAndPush("\u00e4.bin", archive))
+	wantFile(t, dir, "\u00e4.bin", archive)
+}
+
 // As in a clone, pointers stay if they are excluded or have no LFS attribute. A file that is
 // damaged in the cache is fetched again.
 func TestLFSFilesAreThoseOfAClone(t *testing.T) {

@@ -45,7 +45,7 @@ func (c *clone) listNeededPointers(ctx context.Context, commit string) ([]string
 	if _, err := c.listWithIndex(ctx, dir, "read-tree", commit); err != nil {
 		return nil, err
 	}
-	names, err := c.listWithIndex(ctx, dir, "grep", "--cached", "-I", "-l", "-E", "-e", "^oid sha256:[0-9a-f]{64}", "--", inLFS)
+	names, err := c.listPointers(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +58,23 @@ func (c *clone) listNeededPointers(ctx context.Context, commit string) ([]string
 	}
 	isExcluded, err := c.matchLFSPatterns(ctx, dir, config["lfs.fetchexclude"])
 	return slices.DeleteFunc(names, func(name string) bool { return isExcluded[name] }), err
+}
+
+// listPointers returns the names of the pointers in the index in dir.
+func (c *clone) listPointers(ctx context.Context, dir string) ([]string, error) {
+	names, err := c.listWithIndex(ctx, dir, "grep", "--cached", "-l", "-E", "-e", "^oid sha256:[0-9a-f]{64}", "--", inLFS)
+	if err != nil || len(names) == 0 {
+		return nil, err
+	}
+	// A binary file, such as an archive, may contain a pointer without being one. grep -I would skip it, but
+	// also each pointer with the attribute binary or -diff. ls-files --eol judges only the content.
+	lines, err := c.listWithIndex(ctx, dir, "ls-files", "--cached", "--eol", "--", inLFS)
+	isBinary := map[string]bool{}
+	for _, line := range lines {
+		endings, name, _ := strings.Cut(line, "\t")
+		isBinary[name] = strings.HasPrefix(endings, "i/-text")
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return isBinary[name] }), err
 }
 
 // inLFS is the pathspec of the files that have the attribute of Git LFS.
