@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -20,6 +21,15 @@ func TestSharedImagesAndPathsAreGaps(t *testing.T) {
 		x.runner = new(supervise.Runner)
 		if gaps := strings.Join(x.listIsolationGaps(), "; "); !strings.Contains(gaps, want) {
 			t.Errorf("%s: %s", flags, gaps)
+		}
+	}
+}
+
+func TestOnlyIsolateGivesJobsTheirOwnLocks(t *testing.T) {
+	for flags, want := range map[string]bool{"": false, "--isolate=false": false, "--isolate": true} {
+		host, err := withFlags(t, strings.Fields(flags)...).openHostIsolation(workerd.Env{})
+		if err != nil || host.Locks != want {
+			t.Errorf("%q: %+v, %v", flags, host, err)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 // Isolation says how jobs are kept apart. The zero value shares everything that is not hidden.
 type Isolation struct {
 	Tmp    bool               // each job has its own temporaryDirs
+	Locks  bool               // that includes lockDir
 	IPC    bool               // each job has its own System V objects and message queues
 	UIDs   isolation.UIDRange // each job has its own user from this range; empty: all run as the job user
 	Shared []string           // temporaryDirs, or paths below them, that all jobs still see
@@ -29,11 +30,14 @@ type Isolation struct {
 	HidesDaemons bool // jobs cannot reach daemonDirs
 }
 
+// lockDir is where programs take locks that hold for the whole machine.
+const lockDir = "/run/lock"
+
 // temporaryDirs are the directories that every user may write to.
 var temporaryDirs = []struct {
 	path   string
 	onDisk string // name of the job's own directory on disk; empty: use a tmpfs
-}{{"/tmp", "tmp"}, {"/var/tmp", "var-tmp"}, {"/dev/shm", ""}, {"/run/lock", ""}}
+}{{"/tmp", "tmp"}, {"/var/tmp", "var-tmp"}, {"/dev/shm", ""}, {lockDir, ""}}
 
 // isolateView adds the worker's protections to the view of the attempt's program. The files that they need
 // are in the attempt's directory, and are removed with it.
@@ -114,6 +118,9 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		}
 	}
 	for _, tmp := range temporaryDirs {
+		if tmp.path == lockDir && !a.isolation.Locks {
+			continue
+		}
 		target, err := filepath.EvalSymlinks(tmp.path)
 		if errors.Is(err, fs.ErrNotExist) || slices.Contains(covered, target) || slices.Contains(sharedTargets, target) {
 			continue

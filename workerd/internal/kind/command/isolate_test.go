@@ -29,7 +29,7 @@ func newIsolatedExecutor(t *testing.T, shared ...string) *Executor {
 	r := &supervise.Runner{Mode: modes()[0]}
 	t.Cleanup(r.Close)
 	return newExecutor(t, r, func(c *Config) {
-		c.Paths, c.Isolation = SamePaths, Isolation{Tmp: true, IPC: true, Shared: shared}
+		c.Paths, c.Isolation = SamePaths, Isolation{Tmp: true, Locks: true, IPC: true, Shared: shared}
 		if os.Geteuid() == 0 {
 			c.Isolation.UIDs = isolation.UIDRange{First: 70900, Last: 70901}
 		}
@@ -106,6 +106,14 @@ func TestIsolatedJobsShareNoTemporaryFiles(t *testing.T) {
 	wantOutput(t, e, look, "") // this job gets the same user as the earlier one
 	wantOutput(t, e, `test $(stat -c %d /tmp) = $(stat -c %d "$HOME") && stat -c %a /tmp /dev/shm`, "1777\n1777\n")
 	wantNothingLeft(t, e)
+}
+
+func TestJobsWithoutOwnLocksKeepEachOtherOut(t *testing.T) {
+	testenv.NeedRoot(t)
+	e := newIsolatedExecutor(t)
+	e.isolation.Locks = false
+	lock := "exec 9<" + lockDir + "; flock -n 9"
+	whileRunning(t, e, lock+"; echo 1 >/tmp/own", func() { wantOutput(t, e, lock+" || echo taken; test ! -e /tmp/own", "taken\n") })
 }
 
 func TestIsolatedJobsShareNoIPC(t *testing.T) {
