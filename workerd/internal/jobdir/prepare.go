@@ -28,7 +28,11 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		return executor.Failed("%s", err), nil
 	}
 	mayPrepare := t.Spec.GetPrepare() != "" && !a.isKept && !a.SharesDirectory()
-	if !mayPrepare || !t.Files.Workspace().BeginPrepare(out) {
+	if !mayPrepare {
+		return nil, nil
+	}
+	isDue, endPrepare := t.Files.Workspace().BeginPrepare(out)
+	if !isDue {
 		return nil, nil
 	}
 	line := describePrepare(t.Spec.Prepare)
@@ -37,7 +41,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
 	outcome = a.failIfHistoryLacked(outcome, "it exited with 0")
 	hasSucceeded := ctx.Err() == nil && err == nil && outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
-	t.Files.Workspace().EndPrepare(hasSucceeded, out)
+	endPrepare(hasSucceeded)
 	switch {
 	case ctx.Err() != nil:
 		t.Console.ShowNotice("prepare was stopped, so the command did not run")

@@ -1,9 +1,7 @@
 package dirwatch
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/sys/inotify"
 )
 
 const watchedEvents = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE |
@@ -118,17 +118,11 @@ func (w *Watcher) ReadChanges() (paths []string, isComplete bool) {
 // false if events may have been lost.
 func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete bool) {
 	isComplete = true
-	for len(events) > 0 {
-		order := binary.NativeEndian
-		watch := int(int32(order.Uint32(events)))
-		mask := order.Uint32(events[4:])
-		end := unix.SizeofInotifyEvent + order.Uint32(events[12:])
-		base := string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00"))
-		events = events[end:]
-		if mask&(unix.IN_Q_OVERFLOW|unix.IN_UNMOUNT|unix.IN_MOVE_SELF) != 0 {
+	for e := range inotify.ParseEvents(events) {
+		if e.Mask&(unix.IN_Q_OVERFLOW|unix.IN_UNMOUNT|unix.IN_MOVE_SELF) != 0 {
 			isComplete = false
-		} else if dir := w.dirs[watch]; dir != "" && base != "" {
-			changed[filepath.Join(dir, base)] = true
+		} else if dir := w.dirs[e.Watch]; dir != "" && e.Name != "" {
+			changed[filepath.Join(dir, e.Name)] = true
 		}
 	}
 	return isComplete

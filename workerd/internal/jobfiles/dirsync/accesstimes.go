@@ -89,12 +89,12 @@ func (r *Record) markSourcesUnread(root *os.Root) (hasChangedAny bool, _ error) 
 	return hasChangedAny, nil
 }
 
-// listReadSources returns the sources that have been read since markSourcesUnread.
-func (r *Record) listReadSources(root *os.Root) (names []string) {
+// listReadSources returns the sources that have been read since markSourcesUnread, or that a watch has seen read.
+func (r *Record) listReadSources(root *os.Root, isSeenRead map[string]bool) (names []string) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	for i := range r.files {
-		if f := &r.files[i]; isSource(f) && wasRead(disk, f.Name) {
+		if f := &r.files[i]; isSource(f) && (isSeenRead[f.Name] || wasRead(disk, f.Name)) {
 			names = append(names, f.Name)
 		}
 	}

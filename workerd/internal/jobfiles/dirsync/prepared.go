@@ -13,7 +13,8 @@ import (
 )
 
 // The record remembers each JobSpec.prepare that has succeeded, by its directory, since a tree may have several.
-// It also remembers the sources that the script has read. The script is due again once one of them has changed.
+// It also remembers the sources that the script has read. The script is due again once one of them has changed, or
+// has got or lost a neighbour.
 
 func digestScript(script string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(script))) }
 
@@ -28,26 +29,38 @@ func (u *Update) ExpectPrepare(text string) { u.isPrepareDue = text != "" && !u.
 
 // BeginPrepare reports whether a JobSpec.prepare script has to run. If so, it forgets the script
 // that last succeeded in the same directory, since even a failing new script may undo that one's
-// work. changed names a source that makes the script run again, or is "".
-func (t *Tracker) BeginPrepare(text string) (isDue bool, changed string) {
+// work. why says which source makes the script run again, or is "".
+func (t *Tracker) BeginPrepare(text string) (isDue bool, why string) {
 	if t.IsPrepared(text) {
 		return false, ""
 	}
 	dir, _ := jobkind.SplitPrepare(text)
 	delete(t.Prepared, dir)
 	if inputs := t.PrepareInputs[dir]; inputs != nil {
-		changed = string(inputs.Changed)
+		why = inputs.describeChange()
 	}
-	return true, changed
+	return true, why
+}
+
+// WatchReads is called just before a script that is due. It finds the reads that leave no access time. end must be
+// called as soon as the script has ended, and its result is for EndPrepare.
+func (t *Tracker) WatchReads(root *os.Root) (end func() (isSeenRead map[string]bool)) {
+	if t.tracksReads {
+		end = watchReads(root, t.files)
+	}
+	if end == nil {
+		return func() map[string]bool { return nil }
+	}
+	return end
 }
 
 // EndPrepare remembers a run of a JobSpec.prepare in the directory at root. The reads of a failed run count too, since
 // the next run may skip its finished part. If only the sources in the script's directory count, the result says why.
-func (t *Tracker) EndPrepare(root *os.Root, text string, hasSucceeded bool) (whyOnlyDirectory string) {
+func (t *Tracker) EndPrepare(root *os.Root, text string, hasSucceeded bool, isSeenRead map[string]bool) (whyOnlyDirectory string) {
 	dir, script := jobkind.SplitPrepare(text)
 	var reads []string
 	if t.tracksReads {
-		reads = t.listReadSources(root) // before the scan, which reads files too
+		reads = t.listReadSources(root, isSeenRead) // before the scan, which reads files too
 	}
 	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
 	files, err := tree.Scan(root, t.files, view.belongs)
@@ -98,7 +111,7 @@ func (r *Record) noteChangedInputs(files []tree.File) {
 func (r *Record) forgetOutdatedPrepare() {
 	maps.DeleteFunc(r.Prepared, func(dir, _ string) bool {
 		inputs := r.PrepareInputs[dir]
-		return inputs == nil || len(inputs.Changed) > 0
+		return inputs == nil || !inputs.HasNeighbours || len(inputs.Changed) > 0
 	})
 }
 

@@ -25,8 +25,9 @@ func (f *fixture) beginPrepared(hasSucceeded bool) bool {
 	f.beginCommand()
 	isDue, _ := f.BeginPrepare(f.prepare)
 	if isDue {
+		endWatch := f.WatchReads(f.root)
 		f.runThere(f.prepare)
-		f.EndPrepare(f.root, f.prepare, hasSucceeded)
+		f.EndPrepare(f.root, f.prepare, hasSucceeded, endWatch())
 	}
 	return isDue
 }
@@ -43,7 +44,7 @@ func (f *fixture) checkPrepare(edit string, wantsRun bool) {
 }
 
 func TestPrepareRunsAgainWhenWhatItHasReadChanges(t *testing.T) {
-	f := newPreparingFixture(t, "echo 1 | tee sub/lock other >target; ln -s target link; : >empty", "cat sub/lock link empty .git/HEAD >deps || true")
+	f := newPreparingFixture(t, "echo 1 | tee sub/lock other new >target; ln -s target link; : >empty", "cat sub/lock link empty .git/HEAD >deps || true")
 	f.checkPrepare("true", true)
 	f.checkPrepare("echo 2 >other; echo 2 >new; touch sub/lock; echo more >>.gitignore; git checkout -qb other", false)
 	f.checkPrepare("echo 2 >sub/lock", true)
@@ -54,6 +55,28 @@ func TestPrepareRunsAgainWhenWhatItHasReadChanges(t *testing.T) {
 	f.checkPrepare("rm sub/lock", true)
 	f.checkPrepare("true", false)
 	f.checkPrepare("echo 2 >sub/lock", true)
+}
+
+func TestPrepareRunsAgainForOtherNeighbours(t *testing.T) {
+	f := newPreparingFixture(t, "mkdir patches; echo 1 | tee patches/1 patches/unread sub/a >top", "cat patches/[0-9] >deps")
+	f.checkPrepare("true", true)
+	f.checkPrepare("echo 2 | tee sub/b patches/unread >top; rm sub/a; mkdir patches/deps; touch patches/deps/ignored", false)
+	for _, c := range [][2]string{
+		{"echo 2 >patches/2", `"patches/2" is new`},
+		{"rm patches/unread", `"patches/unread" is gone`},
+		{"echo 1 >zzz", `"zzz" is new`},
+		{"rm top", `"top" is gone`},
+		{"echo 3 >patches/2", `"patches/2" has changed`},
+	} {
+		f.runHere(c[0])
+		f.beginCommand()
+		if isDue, why := f.BeginPrepare(f.prepare); !isDue || why != c[1] {
+			t.Errorf("after %q, prepare is due: %v, since %s", c[0], isDue, why)
+		}
+		f.endCommand()
+		f.checkPrepare("true", true)
+		f.checkPrepare("true", false)
+	}
 }
 
 func TestPrepareKeepsTheReadsOfEarlierRuns(t *testing.T) {
@@ -118,6 +141,10 @@ func TestPrepareWithoutRecordedInputsRunsOnce(t *testing.T) {
 	f := newPreparingFixture(t, "echo 1 >lock", "cat lock")
 	f.beginPrepared(true)
 	f.PrepareInputs = nil
+	f.endCommand()
+	f.checkPrepare("true", true)
+	f.beginPrepared(true)
+	f.PrepareInputs["."].Neighbours, f.PrepareInputs["."].HasNeighbours = nil, false // as release 0.13.0 stores it
 	f.endCommand()
 	f.checkPrepare("true", true)
 	f.checkPrepare("true", false)

@@ -1,0 +1,2 @@
+// Package inotify parses the events of Linux's inotify.
+package inotify
