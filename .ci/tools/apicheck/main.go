@@ -19,12 +19,9 @@ import (
 
 const module = "github.com/weirbuild/weir"
 
-// allowedChanges matches a new call of a gRPC service, and the removals that the changelog announces.
-// Remove those when the next release becomes the base.
-var allowedChanges = regexp.MustCompile(`^proto/pb\.\w+(Client|Server)\.\w+: added$|^(` +
-	`proto/pb\.\w+\.UnmarshalVT(Unsafe)?|` +
-	`proto/client\.(Client\.(SupportsAbout|Unsupported)|(Builds)?Options\.Patience|UploadOptions\.(Digested|Grown))` +
-	`): removed$`)
+// allowedChanges matches a new call of a gRPC service. Add the removals that the changelog announces, until the next
+// release becomes the base.
+var allowedChanges = regexp.MustCompile(`^proto/pb\.\w+(Client|Server)\.\w+: added$`)
 
 func main() {
 	log.SetFlags(0)

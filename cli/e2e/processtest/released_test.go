@@ -57,6 +57,7 @@ func listReleasedData() []releasedData {
 	// The releases from 0.3.0 on have all recorded the same commands.
 	for _, commit := range []string{
 		"0915aba4", "c9380d14", "9374b162", "6ad59e5a", "72e4279b", "32415596", "da34fe3a", "40ee467a", "d7c02d7f", "bfaad1f5",
+		"f5579e3d",
 	} {
 		all = append(all, releasedData{commit: commit, logMD5: logMD5,
 			laterJobs: []string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},

@@ -22,7 +22,7 @@ var releasedPackage = flag.String("released-package", "",
 	"the published .deb of the release that the tests upgrade from (default: its program in today's packaging)")
 
 // oldVersion is the release that .ci/released builds.
-const oldVersion = "0.12.0"
+const oldVersion = "0.13.0"
 
 // The files in /srv/packages on the operator's machine, which has that directory in its PATH.
 const (
