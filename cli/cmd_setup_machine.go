@@ -67,8 +67,18 @@ func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
-	// For 0.12.0, which calls a program too old if it refuses these two flags.
-	c.Flags().Bool("takes-settings", false, "do nothing")
-	c.Flags().Bool("takes-zones", false, "do nothing")
+	return c
+}
+
+// newSetupLogins is for 0.13.0. Its weir setup upgrade runs "weir setup logins --pid 0 --help" to tell a later
+// program from an earlier one, and deletes a worker's lists of clients that have '*' if that fails.
+func newSetupLogins(*cmdenv.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "logins", Short: "Tell weir setup upgrade of 0.13.0 that this is a later release", Hidden: true,
+		RunE: func(*cobra.Command, []string) error {
+			return cmdenv.UsageError("this release cannot upgrade a worker of 0.12.0 or older: upgrade it to 0.13.0 first")
+		},
+	}
+	c.Flags().Int("pid", 0, "ignored process `id`")
 	return c
 }

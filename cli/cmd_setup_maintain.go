@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/admin/fleet"
-	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
@@ -17,8 +15,6 @@ const setupUpgradeHelp = "Take a package, or else this program, to every machine
 	"at a time, once `weir raft may-stop --votes-only` says yes, and the leader last. With one or two voters that is an outage, so " +
 	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time. " +
 	"It names the jobs that it waits for, and ends none.\n\n" +
-	"If a worker of 0.12.0 or older lends its user's ssh keys or registry logins without a list of clients, the command asks " +
-	"whether to lend them to all clients or to none. Without a terminal, it needs --git-credentials-for and --registry-logins-for.\n\n" +
 	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
 	"what is done. Until the last node has been upgraded, the old package takes the cluster back; " +
 	"the command asks before it installs an older release." + `
@@ -44,10 +40,6 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
 			"  weir setup upgrade --login admin@10.0.1.9",
 		RunE: func(c *cobra.Command, _ []string) error {
-			err := errors.Join(checkClientNames(setup.GitClientsKey, o.GitClients), checkClientNames(setup.RegistryClientsKey, o.RegistryClients))
-			if err != nil {
-				return cmdenv.UsageError("%w", err)
-			}
 			return fleet.Upgrade(c.Context(), e, o, shared)
 		},
 	}
@@ -55,11 +47,6 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 		"weir's .deb or .rpm `file`; may be repeated for other systems and architectures (default: install this program)")
 	c.Flags().BoolVar(&o.IsDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
 	c.Flags().IntVar(&o.Parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
-	const whichWorkers = ", on workers from 0.12.0 or older that have no such list; '*' for all, '' for none (default: ask)"
-	c.Flags().StringSliceVar((*[]string)(&o.GitClients), setup.GitClientsKey, nil,
-		"`clients` that keep the worker's ssh keys, client certificates and Kerberos tickets"+whichWorkers)
-	c.Flags().StringSliceVar((*[]string)(&o.RegistryClients), setup.RegistryClientsKey, nil,
-		"`clients` that keep the worker's registry logins"+whichWorkers)
 	addMaintenanceFlags(&shared, e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
 	return c
 }

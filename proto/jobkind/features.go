@@ -77,7 +77,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{CIRun: 22, SecretEnv: 22}
+var laterLevels = map[Features]uint32{}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {

@@ -135,7 +135,7 @@ func TestSupportedFeatures(t *testing.T) {
 
 // A feature without a level would reach nodes that do not know it.
 func TestFeaturesAfterTheBaseLevelHaveTheirLevel(t *testing.T) {
-	const lastOfBaseLevel = Platform
+	const lastOfBaseLevel = SecretEnv
 	for feature := lastOfBaseLevel << 1; AllFeatures.Has(feature); feature <<= 1 {
 		if feature.Level() <= release.BaseLevel {
 			t.Errorf("%v needs an entry in laterLevels", feature)
@@ -144,7 +144,7 @@ func TestFeaturesAfterTheBaseLevelHaveTheirLevel(t *testing.T) {
 }
 
 func TestLevelIsThatOfTheNewestFeature(t *testing.T) {
-	for set, want := range map[Features]uint32{0: release.BaseLevel, Limits: release.BaseLevel, Limits | CIRun: 22} {
+	for set, want := range map[Features]uint32{0: release.BaseLevel, Limits: release.BaseLevel, Limits | CIRun: release.BaseLevel} {
 		if level := set.Level(); level != want {
 			t.Errorf("%q need level %d, want %d", set, level, want)
 		}

@@ -587,11 +587,9 @@ type TreeEdit struct {
 	// Workspace.has_prompts.
 	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // asks for the changes that a Prompt announced; the receipt has them
 	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // reports which of the fetched changes were written back
-	// Always true, for 0.12.0: on a conflict, the client backs up RefusedEdit.version and resends the path.
-	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"`
-	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"` // ids of the FileVersions that the client has backed up, which the layer may replace
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Copied         [][]byte     `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"`                                        // ids of the FileVersions that the client has backed up, which the layer may replace
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TreeEdit) Reset() {
@@ -664,13 +662,6 @@ func (x *TreeEdit) GetWrittenBack() *WrittenBack {
 		return x.WrittenBack
 	}
 	return nil
-}
-
-func (x *TreeEdit) GetSaveWins() bool {
-	if x != nil {
-		return x.SaveWins
-	}
-	return false
 }
 
 func (x *TreeEdit) GetCopied() [][]byte {
@@ -1554,16 +1545,15 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xb3\x02\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xa7\x02\n" +
 	"\bTreeEdit\x12'\n" +
 	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12\x15\n" +
 	"\x06is_git\x18\x02 \x01(\bR\x05isGit\x12\x19\n" +
 	"\bsaved_ns\x18\x03 \x01(\x12R\asavedNs\x125\n" +
 	"\tdelivered\x18\x04 \x01(\v2\x17.weir.v1.EditsDeliveredR\tdelivered\x12'\n" +
 	"\x0ffetches_changes\x18\x05 \x01(\bR\x0efetchesChanges\x127\n" +
-	"\fwritten_back\x18\x06 \x01(\v2\x14.weir.v1.WrittenBackR\vwrittenBack\x12\x1b\n" +
-	"\tsave_wins\x18\a \x01(\bR\bsaveWins\x12\x16\n" +
-	"\x06copied\x18\b \x03(\fR\x06copied\"9\n" +
+	"\fwritten_back\x18\x06 \x01(\v2\x14.weir.v1.WrittenBackR\vwrittenBack\x12\x16\n" +
+	"\x06copied\x18\b \x03(\fR\x06copiedJ\x04\b\a\x10\bR\tsave_wins\"9\n" +
 	"\vWrittenBack\x12*\n" +
 	"\x05taken\x18\x01 \x03(\v2\x14.weir.v1.TakenChangeR\x05taken\"R\n" +
 	"\vTakenChange\x12\x12\n" +

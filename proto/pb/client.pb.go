@@ -665,7 +665,7 @@ type ListJobsReply struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Jobs       []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	NextBefore uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // the value of before for the next page; 0: this is the last page
-	// always 12, for 0.12.0, whose clients refuse the results of a search otherwise
+	// always 12, for scripts that read it in the JSON output
 	FilterLevel   uint32      `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`
 	SharedClients []string    `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
 	WithShared    bool        `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of shared_clients were listed too

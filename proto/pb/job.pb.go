@@ -3703,7 +3703,7 @@ type Pool struct {
 	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`    // the configuration with every default filled in
 	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`           // total slots of the connected workers
 	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"` // waiting jobs that no worker known to the pool could run
-	// These are always true, for 0.12.0 and for scripts that read them in the JSON output.
+	// These are always true, for scripts that read them in the JSON output.
 	TakesLayers   bool `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`
 	TakesEdits    bool `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`
 	TakesPrompts  bool `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"`

@@ -1319,7 +1319,7 @@ type Grant struct {
 	ServerWaits        []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`                         // from the outcomes of earlier attempts
 	MarksReports       bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"`                     // always true, for 0.12.0: the cluster keeps Manifest.secret_in_reports
 	TakesLateArtifacts bool          `protobuf:"varint,23,opt,name=takes_late_artifacts,json=takesLateArtifacts,proto3" json:"takes_late_artifacts,omitempty"` // always true, for 0.12.0: the cluster knows FinishedAttempt.offers_artifacts
-	FromGateway        *bool         `protobuf:"varint,24,opt,name=from_gateway,json=fromGateway,proto3,oneof" json:"from_gateway,omitempty"`                  // a gateway for OCluster has submitted the job; absent: the leader is of 0.12.0
+	FromGateway        *bool         `protobuf:"varint,24,opt,name=from_gateway,json=fromGateway,proto3,oneof" json:"from_gateway,omitempty"`                  // a gateway for OCluster has submitted the job; always sent, since 0.13.0's workers accept LFS pointers otherwise
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -54,7 +53,7 @@ func TestBaseLevelWaitsForMajority(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := startWithOlderNodes(t, 2)
-	c.Wait("a leader to give up", func() bool { return c.hasLogged("upgrade the nodes to 0.12.0 first") })
+	c.Wait("a leader to give up", func() bool { return c.hasLogged("upgrade the nodes to 0.13.0 first") })
 	for _, n := range c.Nodes {
 		if level := n.Server.Store().AgreedLevel(); level != fsm.InitialLevel || n.Leads() {
 			t.Fatalf("%s has level %d, and serves as the leader: %v", n.Name, level, n.Leads())
@@ -70,33 +69,4 @@ func TestBaseLevelWaitsForMajority(t *testing.T) {
 	if level := c.Leader().Server.Store().AgreedLevel(); level != fsm.BaseLevel {
 		t.Errorf("the leader serves at level %d", level)
 	}
-}
-
-func TestJobOfNewLevelWaitsForEveryMember(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
-	t.Parallel()
-	c := newCluster(t, Options{Nodes: 3})
-	older := c.Nodes[2]
-	older.Level = fsm.BaseLevel
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	c.Admin = c.initAdmin()
-	c.NewPool("p", nil)
-	ci := c.Client(c.NewClient("ci"))
-	older.Stop()
-	submit := func() error {
-		spec := Job("ok")
-		spec.CiRun = &pb.CIRun{}
-		_, err := ci.Submit(c.Context(), &pb.SubmitRequest{Pool: "p", Spec: spec})
-		return err
-	}
-	if err := submit(); !client.Refused(err) || !strings.Contains(client.Message(err), "uses weir run --ci inside CI, and this needs feature level 22") {
-		t.Errorf("while a member is down: %v", err)
-	}
-
-	older.Level = 0
-	older.Start()
-	c.awaitLevel(fsm.CIRunLevel)
-	c.must(submit())
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
@@ -23,12 +22,6 @@ func (es *Engines) reportUnusedLogins(log hclog.Logger) (unused []string) {
 	report(found.Git, "--git-credentials-for")
 	report(found.Registries, "--registry-logins-for")
 	return unused
-}
-
-// FindUnlistedLogins returns the logins of this process's user for which cfg has no list of clients, not even an
-// empty one. 0.12.0 and older lend those to all clients. The engines need not be built.
-func (es *Engines) FindUnlistedLogins(cfg workerd.Config) logins.Found {
-	return es.findLogins(cfg.GitClients == nil && !es.teams, cfg.RegistryClients == nil && !es.teams)
 }
 
 // findLogins returns the wanted kinds of login, as far as the worker could use them.

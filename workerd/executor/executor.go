@@ -34,9 +34,8 @@ type Task struct {
 	// that builds can write to. It is empty if the job has no scope or the cluster did not send it.
 	CacheScope string
 
-	// IsFromGateway is true if a gateway for OCluster has submitted the job. MayBeFromGateway is for 0.12.0, whose
-	// leader does not say.
-	IsFromGateway, MayBeFromGateway bool
+	// IsFromGateway is true if a gateway for OCluster has submitted the job.
+	IsFromGateway bool
 
 	// DefaultPlatform is the worker's --platform, or "".
 	DefaultPlatform string

@@ -9,7 +9,7 @@ import (
 )
 
 // checkLeaderLevel returns an error if the leader would misread this worker's reports. The worker tries again: a
-// leader of 0.12.0 has a low level too, until all members of a new or upgraded cluster have started.
+// leader of 0.13.0 has a low level too, until all members of a new or upgraded cluster have started.
 func (s *Session) checkLeaderLevel(w *pb.Welcome) error {
 	s.isLeaderTooOld = w.FeatureLevel < release.BaseLevel
 	if !s.isLeaderTooOld {

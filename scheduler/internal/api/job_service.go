@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// filterLevel is for 0.12.0, whose clients refuse every search below it, and for the JSON output.
+// filterLevel is for scripts that read it in the JSON output.
 const filterLevel = 12
 
 // jobService is the service for clients: it submits, shows, watches and cancels jobs.

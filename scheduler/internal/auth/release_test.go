@@ -16,11 +16,11 @@ func TestOnlyOldReleasesOfWeirAreRefused(t *testing.T) {
 	f := newFixture(t)
 	admin, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	for agent, want := range map[string]string{
-		"weir/0.10.0":         "this client runs weir 0.10.0, which is too old",
+		"weir/0.12.0":         "this client runs weir 0.12.0, which is too old",
 		"weir-worker/v0.6.0":  "this worker runs weir v0.6.0, which is too old",
 		"weir-ocluster/0.9.0": "this gateway runs weir 0.9.0, which is too old",
 
-		"weir/0.11.0": "", "weir-worker/0.12.0": "", "weir/dev": "", "deploy-bot/0.1.0": "", "": "",
+		"weir/0.13.0": "", "weir-worker/0.13.0": "", "weir/dev": "", "deploy-bot/0.1.0": "", "": "",
 	} {
 		conn := f.conn(t, nil, grpc.WithUserAgent(agent))
 		ctx := contextWithToken(t, admin)

@@ -33,9 +33,6 @@ const (
 	// TriesLFSFiles keeps the pointers of the files that the worker cannot get at its first try. It is for OCluster's
 	// jobs, which get only pointers from OCluster too, and whose repositories belong to strangers.
 	TriesLFSFiles
-	// NeedsLFSFilesIfInstalled allows pointers on a worker without git-lfs. It is for 0.12.0, whose leader does not
-	// say which jobs are OCluster's.
-	NeedsLFSFilesIfInstalled
 )
 
 // lfsObjects is the directory of Git LFS files in a repository. The files are named by their

@@ -227,12 +227,11 @@ func TestWorkerWithoutLFSPassesOnPointers(t *testing.T) {
 	}
 	_, _, err := without.checkout(t.Context(), outer.url, outer.head())
 	wantFailure(t, err, "this worker has no git-lfs")
-	for _, without.lfsRule = range []LFSRule{TriesLFSFiles, NeedsLFSFilesIfInstalled} {
-		dir, log := without.mustCheckout(t, outer.url, outer.head())
-		wantFile(t, dir, "lib/"+name, pointer)
-		if !strings.Contains(log, "git-lfs is not installed on this worker") {
-			t.Errorf("log %q", log)
-		}
+	without.lfsRule = TriesLFSFiles
+	dir, log := without.mustCheckout(t, outer.url, outer.head())
+	wantFile(t, dir, "lib/"+name, pointer)
+	if !strings.Contains(log, "git-lfs is not installed on this worker") {
+		t.Errorf("log %q", log)
 	}
 }
 

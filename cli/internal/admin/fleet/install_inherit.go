@@ -145,27 +145,23 @@ func (in *installer) readSettingsOf(ctx context.Context, m *sshMachine, config s
 	return m.remote.ReadInheritance(config)
 }
 
-// chooseWorkerSettings sets the settings that a new worker copies. It leaves out the lists of clients that have '*' if
-// the worker would refuse them: with teams, or with 0.12.0 or older. Those releases lend to all clients without a list.
+// chooseWorkerSettings sets the settings that a new worker copies. A worker with teams would refuse the lists of
+// clients that have '*', so it does not get them.
 func (in *installer) chooseWorkerSettings(m *sshMachine, pool capability.Capability) (warning string, err error) {
 	if !m.becomesWorker() {
 		return "", nil
 	}
 	m.workerSettings = in.inherited.worker.Settings
+	if in.decideTeams(m, pool) != TeamsOn {
+		return "", nil
+	}
 	rest, dropped, err := setup.DropListsForAll(m.workerSettings)
 	if err != nil || len(dropped) == 0 {
 		return "", err
 	}
-	if in.decideTeams(m, pool) == TeamsOn {
-		m.workerSettings = rest
-		return fmt.Sprintf("warning: a worker with teams lends no login to all clients, so it does not get '*' in %s: name clients there\n",
-			strings.Join(dropped, " and ")), nil
-	}
-	isAccepted, err := m.remote.PreparedAcceptsAllClients()
-	if !isAccepted {
-		m.workerSettings = rest
-	}
-	return "", err
+	m.workerSettings = rest
+	return fmt.Sprintf("warning: a worker with teams lends no login to all clients, so it does not get '*' in %s: name clients there\n",
+		strings.Join(dropped, " and ")), nil
 }
 
 // logInTo resolves the ssh destination m.Text and logs in to it, setting m.remote.

@@ -14,10 +14,10 @@ func TestAddedMachineMustNotBeTooOld(t *testing.T) {
 		level, agreed                  uint32
 		isNodeRefused, isWorkerRefused bool
 	}{
-		{"0.12.0", 21, 21, false, false},
-		{"0.12.0", 21, 22, true, false},
-		{"0.11.0", 20, 0, true, false}, // in a new cluster
-		{"0.10.0", 19, 21, true, true},
+		{"0.13.0", 22, 22, false, false},
+		{"0.13.0", 22, 23, true, false},
+		{"bfaad1f5", 21, 0, true, false}, // in a new cluster
+		{"0.12.0", 21, 22, true, true},
 	} {
 		in := &installer{Env: &cmdenv.Env{Version: "1.0.0"}}
 		in.noteVersion(&pb.NodeStatus{AgreedLevel: c.agreed})

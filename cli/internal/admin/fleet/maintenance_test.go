@@ -140,7 +140,7 @@ func TestUpgradeWaitsOrRefuses(t *testing.T) {
 	})
 	runInWorld(t, "the feature level has risen", func(w *world) {
 		testenv.Must(w.t, w.upgrade())
-		w.expectFailure((&operator{world: w}).upgradeTo(oldBuild), cmdenv.ExitUsage, "the cluster uses feature level 22")
+		w.expectFailure((&operator{world: w}).upgradeTo(oldBuild), cmdenv.ExitUsage, "the cluster uses feature level 23")
 		w.expectUpgraded()
 	})
 }
@@ -233,24 +233,5 @@ func TestUpgradeNamesTheProgramBehindALink(t *testing.T) {
 	runInWorld(t, "n1", func(w *world) {
 		w.nodes[1].process.Program = "/opt/weir/weir"
 		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "starts /opt/weir/weir, directly or through a link")
-	})
-}
-
-func TestUpgradeWithoutTerminalNeedsAnAnswerOnEachLostLogin(t *testing.T) {
-	runInWorld(t, "w2 has logins", func(w *world) {
-		w.findMachine("w2").lostLogins = map[string]string{setup.GitClientsKey: "a key", setup.RegistryClientsKey: "a login"}
-		upgrade := func(o UpgradeOptions) error {
-			o.Parallel = parallel
-			return (&operator{world: w}).run(newBuild, nil, func(ctx context.Context, s *maintenance) error {
-				return (&upgrader{maintenance: s, UpgradeOptions: o}).upgradeCluster(ctx)
-			})
-		}
-		none := []string{}
-		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "linux/w2: a key", "give --git-credentials-for and --registry-logins-for,")
-		w.expectFailure(upgrade(UpgradeOptions{GitClients: none}), cmdenv.ExitUsage, "linux/w2: a login", "give --registry-logins-for,")
-		w.expect(count(w.nodes, isUpgraded) == 0, "a node was upgraded before the answer")
-		testenv.Must(w.t, upgrade(UpgradeOptions{IsDryRun: true}))
-		testenv.Must(w.t, upgrade(UpgradeOptions{GitClients: none, RegistryClients: none}))
-		w.expectUpgraded()
 	})
 }

@@ -46,8 +46,7 @@ type remoteMachine interface {
 	Close()
 	TryUpgradeLock() (holder string, err error)
 	StageUpgrade(packages, programs []string) (*setup.Upgrade, error)
-	PlanLending(setup.Process) (l setup.Lending, warning string, err error)
-	CheckStagedConfig(setup.Service, setup.Process, *setup.Upgrade) (warning string, err error)
+	CheckStagedConfig(setup.Service, setup.Process) (warning string, err error)
 	ReadStagedLevel() (uint32, error)
 	IsUpgradeInstalled(*setup.Upgrade) (bool, error)
 	InstallUpgrade(u *setup.Upgrade, isOldSound bool) error

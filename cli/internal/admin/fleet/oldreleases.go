@@ -37,5 +37,5 @@ func checkClusterReleases(cluster *pb.StatusOfNodes) error {
 		return nil
 	}
 	return errors.New(listErrors("the upgraded nodes would refuse these workers:", refused) +
-		"\nUpgrade them to 0.12.0 first, or stop them. For a worker of OCluster, upgrade its gateway")
+		"\nUpgrade them to 0.13.0 first, or stop them. For a worker of OCluster, upgrade its gateway")
 }

@@ -17,12 +17,12 @@ func TestUpgradeStopsAtOldReleases(t *testing.T) {
 	}
 	runInWorld(t, "node", func(w *world) {
 		w.nodes[1].process.Build = earlyBuild
-		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "node n2 runs weir 0.10.0", "upgrade the nodes to 0.12.0 first", "Nothing has been changed")
+		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "node n2 runs weir 0.12.0", "upgrade the nodes to 0.13.0 first", "Nothing has been changed")
 		expectUntouched(w)
 	})
 	runInWorld(t, "connected worker", func(w *world) {
 		w.workers[1].process.Build = earlyBuild
-		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "would refuse", w.workers[1].name+" runs weir 0.10.0", "Nothing has been changed")
+		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "would refuse", w.workers[1].name+" runs weir 0.12.0", "Nothing has been changed")
 		expectUntouched(w)
 	})
 }
@@ -31,6 +31,6 @@ func TestUpgradeStopsAtOldReleases(t *testing.T) {
 func TestUpgradeAcceptsOldWorkerAndNodeThatAreDown(t *testing.T) {
 	testenv.Must(t, checkClusterReleases(&pb.StatusOfNodes{
 		Nodes:   []*pb.StatusOfNode{{Error: "connection refused"}},
-		Workers: []*pb.Worker{{Version: "0.10.0"}, {Version: "0.11.0", Connected: true}},
+		Workers: []*pb.Worker{{Version: "0.12.0"}, {Version: "0.13.0", Connected: true}},
 	}))
 }

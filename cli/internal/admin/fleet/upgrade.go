@@ -16,16 +16,12 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/logins"
 )
 
 type UpgradeOptions struct {
 	Packages []string
 	Parallel int
 	IsDryRun bool
-
-	// These say to whom a worker from 0.12.0 or older goes on lending its user's logins. nil: ask.
-	GitClients, RegistryClients logins.Clients
 }
 
 // Upgrade installs a new weir on all nodes and workers, and restarts them with it.
@@ -127,9 +123,6 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if err := u.checkCluster(ctx); err != nil {
 		return err
 	}
-	if err := u.decideOnLending(); err != nil {
-		return cmdenv.UsageError("%w\nNothing has been changed", err)
-	}
 	u.noteLoads(ctx)
 	u.printSteps()
 	risk := strings.TrimSpace(u.describeDowngrade() + " " + u.describeOutage())
@@ -188,22 +181,18 @@ func (u *upgrader) leaveOut(err error) {
 	u.leftOut = append(u.leftOut, err)
 }
 
-// installWeir installs the new weir on a machine, unless it is installed already. It also edits the worker's lists
-// of clients, if that is due.
+// installWeir installs the new weir on a machine, unless it is installed already.
 func (u *upgrader) installWeir(m *upgradeMachine) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.isInstalled && !m.staged.Lending.ChangesConfig() {
+	if m.isInstalled {
 		return nil
 	}
-	if !m.isInstalled {
-		u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.login)
-	}
+	u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.login)
 	hasProved := func(v *memberService) bool { return v.runsOld(v.found) && v.found.Age >= settleTime }
 	if err := m.remote.InstallUpgrade(m.staged, slices.ContainsFunc(m.services, hasProved)); err != nil {
 		return m.describeError(err)
 	}
 	m.isInstalled = true
-	m.staged.Lending = setup.Lending{}
 	return nil
 }

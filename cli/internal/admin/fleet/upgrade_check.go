@@ -157,9 +157,6 @@ func (u *upgrader) stageOnMachine(m *upgradeMachine) (err error) {
 	if m.staged.IsPathHidden {
 		u.PrintStatus("warning: %s: %s hides the package's program from your shell, and stays as it is: delete it", m.login, setup.PlainProgram)
 	}
-	if err := u.planLending(m); err != nil {
-		return err
-	}
 	m.wasInstalled, err = m.remote.IsUpgradeInstalled(m.staged)
 	m.isInstalled = m.wasInstalled
 	return err
@@ -187,7 +184,7 @@ func (u *upgrader) checkConfigs() error {
 func (u *upgrader) checkConfig(v *memberService) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	warning, err := v.remote.CheckStagedConfig(v.unit, v.found, v.staged)
+	warning, err := v.remote.CheckStagedConfig(v.unit, v.found)
 	if err != nil && v.unit == setup.WorkerService && v.found.PID == 0 { // PID 0: the service has no process
 		warning = err.Error()
 		err = nil

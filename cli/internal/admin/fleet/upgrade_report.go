@@ -62,9 +62,6 @@ func (u *upgrader) listSteps() (steps []string) {
 	sortWorkers(workers)
 	for _, v := range workers {
 		needsInstall := !v.isInstalled && v.node == nil
-		if changes := v.staged.Lending.ListChanges(); len(changes) > 0 {
-			steps = append(steps, v.title+": in its configuration, "+strings.Join(changes, " and "))
-		}
 		switch {
 		case v.needsRestart() && v.findObstacle() == nil:
 			steps = append(steps, v.describeStep(v.title, needsInstall, "restart after its builds"))

@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	earlyBuild = setup.Build{Sum: "e", Version: "0.10.0"}
-	oldBuild   = setup.Build{Sum: "a", Version: "0.12.0"}
+	earlyBuild = setup.Build{Sum: "e", Version: "0.12.0"}
+	oldBuild   = setup.Build{Sum: "a", Version: "0.13.0"}
 	newBuild   = setup.Build{Sum: "b", Version: "1.3.0 (commit c, date d)"}
 )
 

@@ -114,12 +114,8 @@ func (s *fakeShell) IsServiceActive(unit setup.Service) (bool, error) {
 	return !s.m.services[unit.Unit].process.IsStopped, nil
 }
 
-func (s *fakeShell) CheckStagedConfig(unit setup.Service, _ setup.Process, _ *setup.Upgrade) (string, error) {
+func (s *fakeShell) CheckStagedConfig(unit setup.Service, _ setup.Process) (string, error) {
 	return "", s.m.services[unit.Unit].configError
-}
-
-func (s *fakeShell) PlanLending(setup.Process) (setup.Lending, string, error) {
-	return setup.Lending{Lost: s.m.lostLogins}, "", nil
 }
 
 func (s *fakeShell) ReadIdentity([]mtls.Pin) (id setup.Identity, _ error) {

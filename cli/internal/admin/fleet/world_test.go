@@ -23,7 +23,7 @@ const (
 	parallel  = 3 // the value of --parallel; more than half of the pool
 )
 
-var featureLevels = map[setup.Build]uint32{earlyBuild: 19, oldBuild: 21, newBuild: 22}
+var featureLevels = map[setup.Build]uint32{earlyBuild: 21, oldBuild: 22, newBuild: 23}
 
 // world is an in-memory fake of a cluster that runs on synctest's simulated clock. It fails the
 // test whenever a promise of docs/operate/upgrade.md is broken.
@@ -50,8 +50,7 @@ type fakeMachine struct {
 	lockedBy       *fakeShell
 	stored, served *x509.Certificate
 	isGone         bool
-	lostLogins     map[string]string // see setup.Lending
-	sshName        string            // name under which ssh knows the machine; if empty, the same as name
+	sshName        string // name under which ssh knows the machine; if empty, the same as name
 }
 
 type fakeService struct {

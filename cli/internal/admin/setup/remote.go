@@ -35,7 +35,7 @@ type Request struct {
 	Settings   string // extra YAML settings for a new worker
 	Wait       time.Duration
 
-	DeclinesTeams bool // see Worker; 0.12.0 ignores it
+	DeclinesTeams bool // see Worker
 }
 
 // Step is a step of setting up a machine.

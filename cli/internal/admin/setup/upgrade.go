@@ -28,7 +28,6 @@ type Upgrade struct {
 	// IsPathHidden is set if an unused PlainProgram of another build hides the package's weir in
 	// PATH.
 	IsPathHidden bool
-	Lending      Lending // from PlanLending, if the machine has a worker
 }
 
 // packageCommands are the scripts for one kind of package. The new one is weir.deb or weir.rpm.
@@ -168,12 +167,7 @@ func (r *Remote) needsPlain(u *Upgrade) (bool, error) {
 // InstallUpgrade installs the new weir, skipping any part that is already done. It restarts
 // nothing. isOldSound says that the currently installed program has been seen to work. Only then
 // does that program replace an existing PreviousProgram.
-//
-// It also edits the worker's lists of clients, in an order in which the installed weir always accepts them.
 func (r *Remote) InstallUpgrade(u *Upgrade, isOldSound bool) error {
-	if err := r.deleteRefusedLists(u.Lending); err != nil {
-		return err
-	}
 	needsPackage, err := r.needsPackage(u)
 	if err == nil && needsPackage { // the variable keeps the package's script from restarting the worker
 		_, err = r.shell.Run("export WEIR_SETUP_UPGRADE=1\n" + commandsByManager[r.manager].install)
@@ -191,7 +185,7 @@ mv -f %[1]s.new %[1]s`, PlainProgram, PreviousProgram, isOldSound))
 	if err != nil {
 		return fmt.Errorf("install %s: %w", PlainProgram, err)
 	}
-	return r.writeAnswers(u.Lending)
+	return nil
 }
 
 var supportedLevel = lazyregexp.New(`this program supports (\d+)`)

@@ -14,8 +14,7 @@ import (
 // current configuration. The check runs with the unit's user, variables and arguments, but without
 // its mounts and credentials, so it can fail wrongly. A failure is therefore only a warning if the
 // installed weir fails the check too, although the service is running with the same files.
-// A worker is checked without the lists that the upgrade deletes.
-func (r *Remote) CheckStagedConfig(s Service, p Process, u *Upgrade) (warning string, err error) {
+func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err error) {
 	unit, err := r.readUnitSettings(s, p)
 	if err != nil {
 		return "", err
@@ -28,9 +27,6 @@ func (r *Remote) CheckStagedConfig(s Service, p Process, u *Upgrade) (warning st
 	if s == WorkerService {
 		check = r.checkWorkerConfig
 		config = WorkerConfigPath
-		for _, key := range u.Lending.Refused {
-			unit.arguments = append(unit.arguments, "--"+key+"=") // A flag overrides the same key in the file.
-		}
 	}
 	refusal := check(unit, stagedForService)
 	if refusal == nil {

@@ -31,7 +31,7 @@ type editStore struct {
 }
 
 func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, total int64)) error {
-	header := &pb.TreeEdit{IsGit: s.isGit, SavedNs: s.savedAt.UnixNano(), SaveWins: true} // SaveWins is for 0.12.0
+	header := &pb.TreeEdit{IsGit: s.isGit, SavedNs: s.savedAt.UnixNano()}
 	for _, r := range s.follower.refusals {
 		if r.copiedVersion != nil {
 			header.Copied = append(header.Copied, r.copiedVersion)

@@ -70,24 +70,8 @@ if [ "${action:-none}" != none ]; then
 	echo "Warning: stopping or restarting weir-worker ends this machine (SuccessAction=$action)."
 	echo "Replace its drop-in with the one in /usr/share/doc/weir/docs/operate/autoscaling.md."
 fi
-# loses_logins returns whether a restart would end the lending of logins, and then sets lines to the settings
-# that prevent it. Without a list of clients, only 0.12.0 and older lend logins. They lack the command below.
-loses_logins() {
-	pid=$(worker_property MainPID)
-	! "/proc/$pid/exe" setup logins --pid 0 --help >/dev/null 2>&1 &&
-		lines=$(/usr/bin/weir setup logins --pid "$pid") && [ -n "$lines" ]
-}
 # weir setup upgrade restarts a worker itself, after the nodes and when its turn has come.
-if [ -n "${WEIR_SETUP_UPGRADE:-}" ] || ! outdated weir-worker; then
-	:
-elif loses_logins; then
-	echo "weir-worker runs the previous version, which lends its user's logins to all clients."
-	echo "$VERSION lends them only to named clients. To keep lending them to all, add this to"
-	echo "/etc/weir/worker.yaml:"
-	echo
-	printf '%s\n\n' "$lines"
-	echo "With or without that, then run 'systemctl restart weir-worker'."
-else
+if [ -z "${WEIR_SETUP_UPGRADE:-}" ] && outdated weir-worker; then
 	case "$(worker_property Restart) ${action:-none}" in
 	"always none" | "on-success none")
 		# The worker exits when its builds have ended, and systemd starts it again.
