@@ -13,7 +13,7 @@ jobs:
       matrix:
         part: [race, fuzz, simulate, chaos, soak, test-release, test-386-small, test-arm]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests build the last release
           persist-credentials: false
@@ -31,8 +31,8 @@ jobs:
   govulncheck:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
       - name: Check the toolchain that go.mod names

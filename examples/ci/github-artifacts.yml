@@ -10,7 +10,7 @@ jobs:
     outputs:
       job: ${{ steps.weir.outputs.job }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       - id: weir
         run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --artifact bin --require-artifacts -- make
@@ -20,7 +20,7 @@ jobs:
     needs: compile
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --input "$COMPILED" -- bin/app --self-test
         env:

@@ -14,7 +14,7 @@ jobs:
     outputs:
       unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main -- make test
         env:
@@ -27,7 +27,7 @@ jobs:
     outputs:
       unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/weir-check # fails unless the tests have run to their end
         with:
           needs: ${{ toJSON(needs) }}
@@ -47,7 +47,7 @@ jobs:
     needs: deploy
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/weir-check
         with:
           needs: ${{ toJSON(needs) }}

@@ -20,7 +20,7 @@ jobs:
     outputs:
       unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
-      - uses: actions/checkout@v5 # your own branch, for the action
+      - uses: actions/checkout@v7 # your own branch, for the action
       - uses: ./.github/actions/setup-weir
       # Not weir run: the worker fetches and merges the fork's commit, and nothing reads its .weir.yaml.
       - run: |
@@ -43,7 +43,7 @@ jobs:
     runs-on: ubuntu-latest
     permissions: {contents: read, statuses: write}
     steps:
-      - uses: actions/checkout@v5 # your own branch, for the action
+      - uses: actions/checkout@v7 # your own branch, for the action
       - uses: ./.github/actions/weir-check
         with:
           needs: ${{ toJSON(needs) }}

@@ -12,7 +12,7 @@ jobs:
   image:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       - uses: docker/login-action@v4 # writes ~/.docker/config.json
         with:

@@ -11,7 +11,7 @@ jobs:
       matrix:
         db: [sqlite, postgres]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       # The build gets DB only through --env. With its own --cache-key, an entry keeps what it has compiled.
       - run: |

@@ -17,7 +17,7 @@ jobs:
     outputs:
       unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: # Only Gitea needs this. It may otherwise check out an older commit of a pull request.
           ref: ${{ endsWith(github.ref, '/head') && github.event.pull_request.head.sha || '' }}
       - uses: ./.github/actions/setup-weir
@@ -34,7 +34,7 @@ jobs:
     runs-on: ubuntu-latest
     permissions: {contents: read, statuses: write}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: # as in the jobs that build
           ref: ${{ endsWith(github.ref, '/head') && github.event.pull_request.head.sha || '' }}
       - uses: ./.github/actions/weir-check

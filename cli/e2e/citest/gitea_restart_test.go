@@ -23,7 +23,7 @@ jobs:
     outputs:
       unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - if: ${{ matrix.entry == 'cut' && %[2]t }}
         run: echo "stays $((1 + 1))"; until test -e %[1]s; do sleep 1; done
       - uses: ./.github/actions/setup-weir
@@ -39,7 +39,7 @@ jobs:
     if: ${{ !cancelled() }}
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/weir-check
         with:
           needs: ${{ toJSON(needs) }}
@@ -48,7 +48,7 @@ jobs:
     needs: test
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/weir-check
         with:
           needs: ${{ toJSON(needs) }}

@@ -153,8 +153,8 @@ func configureGitea(g *gitea) error {
 	for name, script := range standInActions {
 		action := "inputs: {ref: {}}\nruns:\n  using: composite\n  steps:\n    - shell: bash\n      run: |\n        " + script
 		errs = append(errs,
-			g.callAPI("POST", "/orgs/actions/repos", map[string]string{"name": name, "default_branch": "v5"}, nil),
-			g.pushFiles("actions/"+name, "v5", map[string]string{"action.yml": action}))
+			g.callAPI("POST", "/orgs/actions/repos", map[string]string{"name": name, "default_branch": "v7"}, nil),
+			g.pushFiles("actions/"+name, "v7", map[string]string{"action.yml": action}))
 	}
 	return errors.Join(errs...)
 }

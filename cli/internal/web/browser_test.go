@@ -211,7 +211,7 @@ func (w *world) waitUntilTrue(expression string) {
 }
 
 // axe is where .ci/browser installs the accessibility checker.
-const axe = "weir/axe-core-4.14.1/axe.min.js"
+const axe = "weir/axe-core-4.14.2/axe.min.js"
 
 // checkAccessibility fails the test if the page violates WCAG 2.2, level A or AA, or has two landmarks that
 // a screen reader cannot tell apart.

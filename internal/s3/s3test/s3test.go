@@ -36,7 +36,7 @@ func UseKeys(t *testing.T, id, secret string) {
 func FindProgram(t *testing.T) string {
 	cache, err := os.UserCacheDir()
 	testenv.Must(t, err)
-	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // the path where .ci/s3 installs it
+	program := filepath.Join(cache, "weir", "versitygw-v1.12.0", "versitygw") // the path where .ci/s3 installs it
 	if _, err := os.Stat(program); err != nil {
 		testenv.Missing(t, "an S3 server: run make test-deps")
 	}
