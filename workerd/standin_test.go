@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -47,7 +48,10 @@ type standIn struct {
 	lateAnswer   string      // to the delivery of an offer: "taken" or "refused"
 }
 
-const standInSecret = "open-sesame"
+const (
+	standInSecret = "open-sesame"
+	shortSecret   = "~" // masking makes it longer
+)
 
 func newStandIn(r *resultRig, line string) *standIn {
 	job, events, _ := strings.Cut(line, ":")
@@ -64,7 +68,7 @@ func (s *standIn) buildGrant() *pb.Grant {
 	g := &pb.Grant{Lease: s.rig.lease, Job: 1, Attempt: 1, Pool: "p", MayRepeat: true, Files: &pb.GrantFiles{}}
 	for _, word := range s.job {
 		switch word {
-		case "plain", "secret":
+		case "plain", "secret", "short-secret":
 		case "last-attempt":
 			g.MayRepeat = false
 		case "attempt-11":
@@ -89,6 +93,13 @@ func (s *standIn) buildGrant() *pb.Grant {
 			spec.Layers = s.UploadLayer(t, new(jobfilestest.Stack), t.TempDir())
 			spec.Upload = spec.Layers.Files[0]
 			g.Files.Source = spec.Upload
+		case "upload":
+			stack := new(jobfilestest.Stack)
+			s.UploadLayer(t, stack, t.TempDir())
+			spec.Layers = stack.WithEmptyGit()
+			g.Files.MoreLayers = spec.Layers.Git
+			spec.Upload = spec.Layers.Files[0]
+			g.Files.Source = spec.Upload
 		default:
 			t.Fatalf("unknown word %q", word)
 		}
@@ -108,6 +119,9 @@ func (s *standIn) buildGrant() *pb.Grant {
 func (s *standIn) completeTask(task *executor.Task) {
 	if s.has("secret") {
 		task.Secrets = map[string][]byte{"token": []byte(standInSecret)}
+	}
+	if s.has("short-secret") {
+		task.Secrets = map[string][]byte{"token": []byte(shortSecret)}
 	}
 	task.IsMachineStopping = func() bool { return s.has("shutdown") }
 	task.CheckWorker = func(ctx context.Context) error {
@@ -164,12 +178,14 @@ func (s *standIn) stopAttempt(how string) {
 
 // Run implements executor.Executor.
 func (s *standIn) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
-	if s.has("workspace") {
-		return s.rig.area.Run(ctx, t, out, func(checkout string) (*pb.Outcome, error) {
+	if s.hasJobDir() {
+		defer s.stopAt("@packed")
+		return s.rig.area.Run(ctx, s.watchExit(t), out, func(checkout string) (*pb.Outcome, error) {
 			s.play(ctx, t, checkout)
 			return s.outcome, s.err
 		})
 	}
+	t = s.watchExit(t)
 	root := s.rig.t.TempDir()
 	t.Progress.ReportPreparing()
 	s.play(ctx, t, root)
@@ -178,6 +194,19 @@ func (s *standIn) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.
 	}
 	s.stopAt("@packed")
 	return s.outcome, s.err
+}
+
+// hasJobDir reports whether the row runs in a real directory of a job. Package jobdir then reports the exit.
+func (s *standIn) hasJobDir() bool { return s.has("workspace") || s.has("upload") }
+
+// watchExit makes the task note what the journal has just after the command's exit.
+func (s *standIn) watchExit(t executor.Task) executor.Task {
+	onExit := t.OnExit
+	t.OnExit = func(o *pb.Outcome) {
+		onExit(o)
+		s.afterRestart = s.rig.resultAfterRestart(t.Lease)
+	}
+	return t
 }
 
 func (s *standIn) play(ctx context.Context, t executor.Task, dir string) {
@@ -202,20 +231,30 @@ func (s *standIn) play(ctx context.Context, t executor.Task, dir string) {
 			s.outcome, s.err = executor.Ended(ctx)
 		}
 	}
-	if s.attempt.exit.Load() != nil {
-		s.afterRestart = s.rig.resultAfterRestart(t.Lease)
+	if s.has("no-history") {
+		testenv.Must(s.rig.t, os.WriteFile(filepath.Join(dir, ".git", layers.LackedHistory), nil, 0o644))
+	}
+	if s.has("checkout-gone") {
+		testenv.Must(s.rig.t, os.Rename(dir, dir+".gone"))
 	}
 }
 
 // playBuild plays a word that says what the build does. It reports false for other words.
 func (s *standIn) playBuild(t executor.Task, word string) bool {
 	exit := func(o *pb.Outcome) {
-		if s.has("long-output") {
-			o.Output = strings.Repeat("x", longoutput.MaxInlineBytes+1)
+		switch {
+		case s.has("long-output"):
+			o = t.WithOutput(o, strings.Repeat("x", longoutput.MaxInlineBytes+1))
+		case s.has("full-output"):
+			o = t.WithOutput(o, strings.Repeat(shortSecret, executor.MaxOutput))
+		case s.has("excess-output"):
+			o = t.WithOutput(o, strings.Repeat("x", executor.MaxOutput+1))
 		}
 		s.outcome = o
 		t.Progress.ReportStart()
-		t.ReportExit(o)
+		if !s.hasJobDir() {
+			t.ReportExit(o)
+		}
 	}
 	fail := func(err error) {
 		s.outcome = nil
@@ -275,6 +314,7 @@ func (s *standIn) playMachine(ctx context.Context, t executor.Task, word string)
 		_, err := log.Finish()
 		testenv.Must(s.rig.t, err)
 	case "shutdown", "unhealthy", "long-output", "no-match", "no-files", "too-large", "store-full", "store-fails", "lease-ended":
+	case "full-output", "excess-output", "no-history", "checkout-gone":
 	default:
 		return strings.Contains(word, "@")
 	}

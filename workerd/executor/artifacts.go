@@ -139,7 +139,7 @@ func (c *collection) packArtifacts(ctx context.Context, t Task, from jobtree.Tre
 	}
 	if !c.isRescue {
 		// Keep the offer now, since saving caches and the health command take their time.
-		c.keepOffer(t.Files, verdict.Facts{Job: c.job, Build: verdict.End{Outcome: c.exit.Load()}})
+		c.keepOffer(t.Files, verdict.Facts{Job: c.job, Flaws: t.Facts.Flaws, Build: verdict.End{Outcome: c.exit.Load()}})
 	}
 }
 

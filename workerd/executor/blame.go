@@ -32,7 +32,7 @@ func (t Task) examineMachine(ctx context.Context, out io.Writer) {
 	if verdict.IsUnexplained(*f) && t.IsMachineStopping != nil {
 		f.Machine.IsShuttingDown = t.IsMachineStopping()
 	}
-	if verdict.IsUnexplained(*f) && f.Build.Outcome.Kind == pb.OutcomeKind_OUTCOME_FAILED {
+	if verdict.IsUnexplained(*f) && verdict.JudgeEnd(*f).Outcome.Kind == pb.OutcomeKind_OUTCOME_FAILED {
 		f.Machine.HealthErr = t.checkHealth(ctx)
 	}
 

@@ -99,20 +99,13 @@ func Succeeded(output string, bases []string) *pb.Outcome {
 // MaxOutput is the longest output of a job, in bytes.
 const MaxOutput = longoutput.MaxBytes
 
-// WithOutput adds a job's output to its outcome. Output that is too long fails the job,
-// since a part of it would be useless.
-func WithOutput(o *pb.Outcome, output string) *pb.Outcome {
-	if len(output) <= MaxOutput {
-		o.Output = output
-		return o
+// WithOutput adds a job's output to its outcome. If the output is too long, it records that flaw instead.
+func (t Task) WithOutput(o *pb.Outcome, output string) *pb.Outcome {
+	o.Output = output
+	if len(output) > MaxOutput {
+		o.Output = ""
+		t.Facts.Flaws.HasTooLongOutput = true
 	}
-	const tooLong = "the job's output is longer than the limit of %d bytes: " +
-		"write long text to the log, or store it elsewhere and output its location"
-	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return Failed(tooLong, MaxOutput)
-	}
-	o.Output = ""
-	o.Message = strings.TrimPrefix(o.Message+"; "+fmt.Sprintf(tooLong, MaxOutput), "; ")
 	return o
 }
 
@@ -122,7 +115,8 @@ func Failed(format string, args ...any) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: verdict.OneLine(fmt.Sprintf(format, args...))}
 }
 
-// BlameJob turns an error that is the job's fault into its outcome.
+// BlameJob turns an error that is the job's fault into its outcome. It takes the results of one call, so it replaces
+// no outcome. What spoils a success afterwards is a verdict.Flaws.
 func BlameJob(o *pb.Outcome, err error) (*pb.Outcome, error) {
 	failure, ok := errors.AsType[*jobfault.Failure](err)
 	if !ok {

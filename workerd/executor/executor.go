@@ -88,7 +88,7 @@ type Task struct {
 	// OnExit is called by ReportExit, and returns once the outcome is on disk. Only its first call
 	// counts. It may be nil.
 	OnExit func(*pb.Outcome)
-	// Facts gets what the layers of Standard find out about the attempt. It may be nil.
+	// Facts gets what the executor and the layers of Standard find out about the attempt. Standard sets it if it is nil.
 	Facts *verdict.Facts
 
 	collect func(jobtree.Tree) // implements CollectArtifacts; nil: the job has no files to store
@@ -102,6 +102,9 @@ type Executor interface {
 	// A nil error comes with the outcome of the build, even a failed one. An error
 	// means that the worker could not run the build. When ctx is done the attempt is
 	// stopped, and Run returns the result of Ended(ctx).
+	//
+	// Run never replaces its command's success. It records what spoils one in t.Facts.Flaws,
+	// from which Standard makes the attempt's result.
 	Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error)
 }
 

@@ -18,6 +18,10 @@ func (e judged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		t.Facts = new(verdict.Facts)
 	}
 	t.Facts.Job = t.DescribeJob()
+	if onExit := t.OnExit; onExit != nil {
+		facts := t.Facts
+		t.OnExit = func(exit *pb.Outcome) { onExit(verdict.JudgeExit(*facts, exit)) }
+	}
 	if t.Facts.Job.StoresFiles {
 		e.runAndStoreFiles(ctx, t, out)
 	} else {
@@ -38,6 +42,16 @@ func (e judged) runBuild(ctx context.Context, t Task, out io.Writer) {
 	t.Facts.Build = verdict.End{Outcome: outcome, Err: err}
 	t.Facts.Progress = t.Progress.State()
 	t.examineMachine(ctx, out)
+}
+
+// JudgeEnd returns how the end of a build counts with the flaws that t.Facts has so far. An executor asks this
+// before it keeps anything. It still returns the build's own end, which package verdict judges again.
+func (t Task) JudgeEnd(outcome *pb.Outcome, err error) verdict.End {
+	f := verdict.Facts{Build: verdict.End{Outcome: outcome, Err: err}}
+	if t.Facts != nil {
+		f.Flaws = t.Facts.Flaws
+	}
+	return verdict.JudgeEnd(f)
 }
 
 // DescribeJob returns the facts that are known before the attempt starts.

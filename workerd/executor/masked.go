@@ -26,7 +26,7 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		return e.next.Run(ctx, t, out)
 	}
 	if onExit := t.OnExit; onExit != nil {
-		t.OnExit = func(o *pb.Outcome) { onExit(maskedOutcome(o, values)) }
+		t.OnExit = func(o *pb.Outcome) { onExit(t.maskOutcome(o, values)) }
 	}
 	log := mask.New(out, values...)
 	outcome, err := e.next.Run(ctx, t, log)
@@ -34,7 +34,7 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		err = errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	if outcome != nil {
-		outcome = maskedOutcome(outcome, values)
+		outcome = t.maskOutcome(outcome, values)
 	}
 	if err != nil {
 		err = mask.Error(err, values...)
@@ -42,11 +42,11 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	return outcome, err
 }
 
-func maskedOutcome(o *pb.Outcome, values [][]byte) *pb.Outcome {
+func (t Task) maskOutcome(o *pb.Outcome, values [][]byte) *pb.Outcome {
 	o = proto.CloneOf(o)
 	o.Message = maskedMessage(o.Message, values)
 	// Masking can make the output longer, so WithOutput checks its length again.
-	return WithOutput(o, mask.String(o.Output, values...))
+	return t.WithOutput(o, mask.String(o.Output, values...))
 }
 
 // maskedMessage masks secret values in a message. Failed may have cut the message in the middle of

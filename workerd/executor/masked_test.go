@@ -53,9 +53,9 @@ func TestStandardMasksSecrets(t *testing.T) {
 // output is never truncated.
 func TestMaskedOutputThatIsTooLong(t *testing.T) {
 	for size, kind := range map[int]pb.OutcomeKind{MaxOutput / 3: pb.OutcomeKind_OUTCOME_SUCCEEDED, MaxOutput/3 + 1: pb.OutcomeKind_OUTCOME_FAILED} {
-		e := Masked(executorFunc(func(context.Context, Task, io.Writer) (*pb.Outcome, error) {
+		e := Standard(executorFunc(func(context.Context, Task, io.Writer) (*pb.Outcome, error) {
 			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: strings.Repeat("x", size)}, nil
-		}))
+		}), "w1")
 		o, err := e.Run(t.Context(), Task{Secrets: map[string][]byte{"short": []byte("x")}}, io.Discard)
 		refused := o.GetOutput() == "" && strings.Contains(o.GetMessage(), "longer than the limit of 1048576 bytes")
 		if err != nil || o.Kind != kind || refused != (kind == pb.OutcomeKind_OUTCOME_FAILED) {

@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -39,7 +40,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	_, _ = fmt.Fprintln(out, "Running "+line) // a broken log is reported when its last line is written
 	t.Console.ShowNotice("running " + line)
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
-	outcome = a.failIfHistoryLacked(outcome, "it exited with 0")
+	outcome = verdict.JudgePrepare(verdict.Flaws{HasLackedHistory: a.hasLackedHistory(outcome)}, outcome)
 	hasSucceeded := ctx.Err() == nil && err == nil && outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	endPrepare(hasSucceeded)
 	switch {

@@ -60,7 +60,7 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		defer r.queue.adjustCounts(0, -1)
 		p.task <- describe
 		defer p.job.Release()
-		outcome, err := followJob(ctx, p.job, out)
+		outcome, err := followJob(ctx, t, p.job, out)
 		if lost := context.Cause(r.queue.conn.Context()); err != nil && lost != nil {
 			return nil, fmt.Errorf("the connection to the OCluster worker has ended: %w", lost)
 		}
@@ -76,7 +76,7 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 }
 
 // followJob copies a job's log and returns its result.
-func followJob(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, error) {
+func followJob(ctx context.Context, t executor.Task, job *vat.Ref, out io.Writer) (*pb.Outcome, error) {
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
 	cancelled := make(chan struct{})
 	unwatch := context.AfterFunc(ctx, func() {
@@ -112,7 +112,7 @@ func followJob(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, e
 	case err != nil:
 		return nil, err
 	}
-	return executor.WithOutput(executor.Succeeded("", nil), output), nil
+	return t.WithOutput(executor.Succeeded("", nil), output), nil
 }
 
 func copyLog(ctx context.Context, job *vat.Ref, out io.Writer) error {

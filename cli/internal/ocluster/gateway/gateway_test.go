@@ -179,7 +179,7 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		}
 		return nil, errors.New("the server is unavailable")
 	case "long":
-		return executor.WithOutput(executor.Succeeded("", nil), strings.Repeat("long ", 100_000)), nil
+		return executor.Succeeded(strings.Repeat("long ", 100_000), nil), nil
 	case "noise":
 		if _, err := io.CopyN(out, rand.NewChaCha8([32]byte{}), noiseBytes); err != nil {
 			return nil, err

@@ -35,11 +35,12 @@ type blame struct {
 
 // findBlame returns the machine's fault that explains a build's outcome. The first case that matches applies.
 func (f Facts) findBlame() blame {
-	o := f.Build.Outcome
+	build := JudgeEnd(f)
+	o := build.Outcome
 	m := f.Machine
 	isAtOwnLimit := o.GetMemoryKill() == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
 	switch kind := o.GetKind(); {
-	case f.Build.Err != nil:
+	case build.Err != nil:
 		return blame{}
 	case kind == timedOut && !f.mayHaveStarted():
 		return blame{fault: pb.MachineFault_MACHINE_FAULT_SLOW_START, note: " before the command had started"}
@@ -68,8 +69,9 @@ func (f Facts) findBlame() blame {
 	}
 }
 
-// explainBuild returns a copy of the executor's result that names the machine's fault, if it has one.
+// explainBuild returns a copy of the build's end that names the machine's fault, if it has one.
 func (f Facts) explainBuild() End {
+	build := JudgeEnd(f)
 	m := f.Machine
 	b := f.findBlame()
 	switch {
@@ -78,14 +80,14 @@ func (f Facts) explainBuild() End {
 		o := proto.CloneOf(m.Termination)
 		o.MachineFault = pb.MachineFault_MACHINE_FAULT_SHUTDOWN
 		return End{Outcome: o}
-	case f.Build.Err != nil && m.IsDiskFull && m.HasMadeRoom:
-		return End{Err: &FaultError{pb.MachineFault_MACHINE_FAULT_FULL_DISK, fmt.Errorf("%s%w", repeat.FullDiskPrefix, f.Build.Err)}}
-	case f.Build.Err != nil:
-		return End{Err: f.Build.Err}
+	case build.Err != nil && m.IsDiskFull && m.HasMadeRoom:
+		return End{Err: &FaultError{pb.MachineFault_MACHINE_FAULT_FULL_DISK, fmt.Errorf("%s%w", repeat.FullDiskPrefix, build.Err)}}
+	case build.Err != nil:
+		return End{Err: build.Err}
 	case b.err != nil && f.Job.IsRepeatable:
 		return End{Err: &FaultError{b.fault, b.err}}
 	}
-	o := proto.CloneOf(f.Build.Outcome)
+	o := proto.CloneOf(build.Outcome)
 	if b.fault != noFault {
 		o.MachineFault = b.fault
 	}

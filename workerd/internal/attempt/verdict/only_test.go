@@ -24,6 +24,17 @@ const workerd = "github.com/weirbuild/weir/workerd"
 // ownExits are the places that say how a build, or a guest in it, has ended. They may make a new outcome of any kind.
 var ownExits = []string{"/executor/ended.go", "/executor/guests.go", "/internal/consoles/job.go", "/internal/kind/"}
 
+// mayReplaceOutcomes are the functions that hold an outcome and make another, though they replace no command's success.
+var mayReplaceOutcomes = map[string]string{
+	"executor.BlameJob":        "it replaces nothing, if it gets the results of one call",
+	"executor.runGuest":        "it passes the results of one call to BlameJob",
+	"jobdir.endCommand":        "it passes the results of one call to BlameJob",
+	"jobdir.RunPrepareScript":  "the outcome is that of prepare, and the command has not run",
+	"command.runKeepingMounts": "the outcome is that of prepare, and the command has not run",
+	"command.runInDir":         "the outcome is that of prepare, and the command has not run",
+	"command.outcomeOf":        "it holds only a failure",
+}
+
 // listedPackage is a package as go list describes it.
 type listedPackage struct {
 	ImportPath, Dir, Export string
@@ -49,12 +60,15 @@ func TestOnlyVerdictChangesOutcomes(t *testing.T) {
 			testenv.Must(t, err)
 			syntax = append(syntax, file)
 		}
-		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
-		_, err := config.Check(path, files, syntax, info)
+		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
+		checked, err := config.Check(path, files, syntax, info)
 		testenv.Must(t, err)
 		for i, file := range syntax {
 			name := path + "/" + p.GoFiles[i]
 			isOwnExit := slices.ContainsFunc(ownExits, func(place string) bool { return strings.HasPrefix(name, workerd+place) })
+			for _, call := range findReplacements(file, checked, info) {
+				t.Errorf("%v may replace a command's success: record a flaw for package verdict instead", files.Position(call.Pos()))
+			}
 			for _, field := range findSetFields(file, info, isOwnExit) {
 				if strings.HasSuffix(path, "/verdict") {
 					inVerdict++
@@ -85,8 +99,7 @@ func listPackages(t *testing.T) map[string]listedPackage {
 // findSetFields returns the places where a file sets an outcome's kind, its command's state or its machine's fault.
 func findSetFields(file *ast.File, info *types.Info, mayMakeOutcomes bool) (fields []*ast.Ident) {
 	add := func(value ast.Expr, field *ast.Ident) {
-		isOutcome := strings.HasSuffix(info.TypeOf(value).String(), "/proto/pb.Outcome")
-		if isOutcome && slices.Contains([]string{"Kind", "Command", "MachineFault"}, field.Name) {
+		if isOutcome(info.TypeOf(value)) && slices.Contains([]string{"Kind", "Command", "MachineFault"}, field.Name) {
 			fields = append(fields, field)
 		}
 	}
@@ -111,4 +124,65 @@ func findSetFields(file *ast.File, info *types.Info, mayMakeOutcomes bool) (fiel
 		}
 	}
 	return fields
+}
+
+// findReplacements returns the calls that make a new outcome where a function holds one already.
+func findReplacements(file *ast.File, p *types.Package, info *types.Info) (calls []*ast.CallExpr) {
+	for _, declaration := range file.Decls {
+		function, ok := declaration.(*ast.FuncDecl)
+		if !ok || p.Name() == "verdict" || mayReplaceOutcomes[p.Name()+"."+function.Name.Name] != "" {
+			continue
+		}
+		for node := range ast.Preorder(function) {
+			if call, ok := node.(*ast.CallExpr); ok && makesOutcome(call, info) && holdsOutcome(p.Scope().Innermost(call.Pos()), call.Pos()) {
+				calls = append(calls, call)
+			}
+		}
+	}
+	return calls
+}
+
+// makesOutcome reports whether a call returns another outcome than those that it gets. A function that takes an
+// outcome or facts is checked by itself, except BlameJob. Package verdict and a stop may replace any outcome.
+func makesOutcome(call *ast.CallExpr, info *types.Info) bool {
+	result := info.TypeOf(call)
+	if results, ok := result.(*types.Tuple); ok && results.Len() > 0 {
+		result = results.At(0).Type()
+	}
+	name := call.Fun
+	if selector, ok := name.(*ast.SelectorExpr); ok {
+		name = selector.Sel
+	}
+	id, _ := name.(*ast.Ident)
+	function, ok := info.Uses[id].(*types.Func)
+	if !ok || !isOutcome(result) || !strings.HasPrefix(function.Pkg().Path(), workerd) {
+		return false
+	}
+	switch function.Pkg().Name() + "." + function.Name() {
+	case "executor.BlameJob":
+		return true
+	case "executor.Ended":
+		return false
+	}
+	takesOutcome := slices.ContainsFunc(call.Args, func(e ast.Expr) bool {
+		return isOutcome(info.TypeOf(e)) || strings.HasSuffix(info.TypeOf(e).String(), "/verdict.Facts")
+	})
+	return !takesOutcome && function.Pkg().Name() != "verdict"
+}
+
+// holdsOutcome reports whether a variable with an outcome has been declared before a place in a scope.
+func holdsOutcome(scope *types.Scope, at token.Pos) bool {
+	for s := scope; s != nil; s = s.Parent() {
+		for _, name := range s.Names() {
+			_, found := scope.LookupParent(name, at)
+			if variable, ok := found.(*types.Var); ok && variable.Kind() != types.ResultVar && isOutcome(variable.Type()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isOutcome(t types.Type) bool {
+	return t != nil && strings.TrimPrefix(t.String(), "*") == "github.com/weirbuild/weir/proto/pb.Outcome"
 }

@@ -40,13 +40,15 @@ var invariants = []invariant{
 	{"no success unless the required artifacts are stored",
 		func(f Facts, r *pb.Outcome) bool { return r.Kind == succeeded && f.Job.RequiresArtifacts },
 		func(f Facts, _ *pb.Outcome) bool { return f.Files.IsStored && len(f.Files.Missing) == 0 }},
+	{"no success with a flaw", isSuccess,
+		func(f Facts, _ *pb.Outcome) bool { return f.Flaws == Flaws{} }},
 	{"a success has all of its output", isSuccess,
 		func(f Facts, r *pb.Outcome) bool { return r.Output == f.Exit.Output || r.Output == "reference" }},
 	{"a success blames nothing", isSuccess,
 		func(_ Facts, r *pb.Outcome) bool { return r.MachineFault == noFault && r.ExitCode == 0 }},
 	{"a build that has succeeded, with nothing left to store, succeeds unless it is cancelled",
 		func(f Facts, _ *pb.Outcome) bool {
-			return f.Exit.GetKind() == succeeded && !f.Job.StoresFiles && f.Exit.Output == ""
+			return f.Exit.GetKind() == succeeded && !f.Job.StoresFiles && f.Exit.Output == "" && f.Flaws == Flaws{}
 		},
 		func(_ Facts, r *pb.Outcome) bool { return r.Kind == succeeded || r.Kind == cancelled }},
 
@@ -77,7 +79,7 @@ var invariants = []invariant{
 		}},
 	{"the failed build of a job that is not repeatable is never the worker's error",
 		func(f Facts, _ *pb.Outcome) bool {
-			return f.Exit.GetKind() == failed && f.Build.Outcome.GetKind() == failed && !f.Job.IsRepeatable
+			return f.Exit.GetKind() == failed && JudgeEnd(f).Outcome.GetKind() == failed && !f.Job.IsRepeatable
 		},
 		func(_ Facts, r *pb.Outcome) bool { return r.Kind != workerError }},
 	{"a failed command whose job deserves a repeat keeps its machine's fault",
@@ -192,11 +194,16 @@ func (h *history) runBuild() {
 		f.Exit.Output = strings.Repeat("x", longoutput.MaxInlineBytes+1)
 	}
 	f.Build.Outcome = proto.CloneOf(f.Exit)
+	f.Flaws.HasLackedHistory = h.oneIn(10)
+	f.Flaws.HasTooLongOutput = h.oneIn(10)
+	f.Exit = JudgeExit(*f, f.Exit)
 	switch {
 	case h.oneIn(5):
 		h.interruptBuild()
-	case h.oneIn(10) && f.Job.StoresFiles: // The executor could not collect the files.
-		f.Build.Outcome = &pb.Outcome{Kind: failed}
+	case h.oneIn(10):
+		f.Flaws.WorkspaceErr = jobfault.Failed("cannot read %s", secret)
+	case h.oneIn(10):
+		f.Flaws.WorkspaceErr = fmt.Errorf("send %s: no route to host", secret)
 	}
 }
 

@@ -133,7 +133,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if onExit := t.OnExit; onExit != nil {
 		t.OnExit = func(o *pb.Outcome) {
 			if line, err := readOutput(); err == nil {
-				onExit(executor.WithOutput(proto.CloneOf(o), line))
+				onExit(t.WithOutput(proto.CloneOf(o), line))
 			}
 		}
 	}
@@ -144,7 +144,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if err = errors.Join(err, readErr); err != nil {
 		return nil, err
 	}
-	return executor.WithOutput(outcome, line), nil
+	return t.WithOutput(outcome, line), nil
 }
 
 // outputCloseTimeout is how long to wait for a process outside the job that still has the output

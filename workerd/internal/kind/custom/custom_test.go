@@ -77,7 +77,8 @@ func TestKind(t *testing.T) {
 	for script, says := range map[string]string{"exit 0": "longer than the limit of 1048576 bytes", "exit 3": "longer than the limit of 1048576 bytes"} {
 		program := filepath.Join(dir, strings.ReplaceAll(script, " ", "-"))
 		testenv.Must(t, os.WriteFile(program, []byte("#!/bin/sh\nhead -c 1048577 /dev/zero | tr '\\0' x >&3\n"+script+"\n"), 0o755))
-		o, err := New(Kind{Name: "deploy", Program: program}, run).Run(t.Context(), task("deploy", ""), &bytes.Buffer{})
+		e := executor.Standard(New(Kind{Name: "deploy", Program: program}, run), "w1")
+		o, err := e.Run(t.Context(), task("deploy", ""), &bytes.Buffer{})
 		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.Output != "" || !strings.Contains(o.Message, says) {
 			t.Errorf("an output of 1048577 bytes, then %s: %.200v, %v", script, o, err)
 		}
