@@ -98,9 +98,9 @@ func runOBuilderBuild(ctx context.Context, e *cmdenv.Env, o obuilderBuildOptions
 		e.PrintStatus("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
 	id, err := engine.Build(ctx, r, e.Stdout)
-	var failure *engines.BuildFailure
+	_, isFailure := errors.AsType[*engines.BuildFailure](err)
 	switch {
-	case errors.As(err, &failure):
+	case isFailure:
 		return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
 	case err != nil && ctx.Err() != nil:
 		return cmdenv.WithExitCode(cmdenv.ExitCancelled, errors.New("build cancelled"))

@@ -123,8 +123,8 @@ func TestRevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
 	node.OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "the capability was revoked"))
 	node.Kill()
 	node.Start(t)
-	var refused *RefusedError
-	if err := b.stopped(); !errors.As(err, &refused) || refused.Reason != reason.Unauthenticated {
+	err := b.stopped()
+	if refused, ok := errors.AsType[*RefusedError](err); !ok || refused.Reason != reason.Unauthenticated {
 		t.Errorf("ended with %v", err)
 	}
 }

@@ -158,8 +158,8 @@ func TestNoQuorumErrorListsNodeReports(t *testing.T) {
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("the error came after %v, want at most 5s", took)
 		}
-		var down *UnavailableError
-		if !errors.As(err, &down) {
+		down, ok := errors.AsType[*UnavailableError](err)
+		if !ok {
 			t.Fatalf("got %v, want an UnavailableError", err)
 		}
 		if down.Reached() != 1 {

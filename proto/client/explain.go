@@ -55,9 +55,9 @@ func (e *UnavailableError) Error() string {
 
 // headline returns the cause, without the per-node details of describeNodes.
 func (e *UnavailableError) headline() string {
-	var unreached *unreachedError
+	_, isUnreached := errors.AsType[*unreachedError](e.Cause)
 	switch {
-	case errors.As(e.Cause, &unreached) && len(e.Nodes) > 0:
+	case isUnreached && len(e.Nodes) > 0:
 		return "no node could be reached in time"
 	case Reason(e.Cause) != reason.NoLeader:
 		return Message(e.Cause)

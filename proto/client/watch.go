@@ -93,16 +93,16 @@ func (c *Client) streamWithRetries(
 	for {
 		began := time.Now()
 		progress, err := t.runStream(ctx, prompt, serveStream)
-		var own *callerError
-		var down *UnavailableError
+		own, isOwn := errors.AsType[*callerError](err)
+		_, isDown := errors.AsType[*UnavailableError](err)
 		switch {
 		case err == nil:
 			return nil
-		case errors.As(err, &own):
+		case isOwn:
 			return own.err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.As(err, &down), !isRetryable(repeatable[method], err):
+		case isDown, !isRetryable(repeatable[method], err):
 			return err
 		}
 		c.notices.outage.suspectNoLeader(leaderChangeTimeout)

@@ -66,8 +66,8 @@ func ReadSpec(file string, stdin io.Reader) (string, *spec.Spec, error) {
 
 // SpecError puts FILE:LINE:COLUMN before an error in a spec, as compilers do.
 func SpecError(file string, err error) error {
-	var fault *sexp.Error
-	if !errors.As(err, &fault) {
+	fault, isFault := errors.AsType[*sexp.Error](err)
+	if !isFault {
 		return err
 	}
 	if file == "-" {

@@ -56,14 +56,14 @@ func (e *TimeLimitError) Error() string {
 // error.
 func Ended(ctx context.Context) (*pb.Outcome, error) {
 	cause := context.Cause(ctx)
-	var limit *TimeLimitError
-	var cancelled *CancelledError
+	cancelled, isCancelled := errors.AsType[*CancelledError](cause)
+	limit, isLimit := errors.AsType[*TimeLimitError](cause)
 	switch {
-	case errors.As(cause, &cancelled):
+	case isCancelled:
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: cancelled.Reason}, nil
 	case errors.Is(cause, ErrCancelled):
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: "cancelled"}, nil
-	case errors.As(cause, &limit):
+	case isLimit:
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: limit.Error()}, nil
 	default:
 		return nil, cause
@@ -79,8 +79,7 @@ func Returned(why string) *pb.Outcome {
 // Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. That is gracePeriod if
 // the job was cancelled or reached its time limit, and 0 for any other cause.
 func Grace(cause error, gracePeriod time.Duration) time.Duration {
-	var limit *TimeLimitError
-	if errors.Is(cause, ErrCancelled) || errors.As(cause, &limit) {
+	if _, isLimit := errors.AsType[*TimeLimitError](cause); errors.Is(cause, ErrCancelled) || isLimit {
 		return gracePeriod
 	}
 	return 0

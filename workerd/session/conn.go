@@ -138,8 +138,8 @@ func dialTLS(
 }
 
 func isTimeout(err error) bool {
-	var timeout net.Error
-	return errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &timeout) && timeout.Timeout())
+	timeout, isNetError := errors.AsType[net.Error](err)
+	return errors.Is(err, context.DeadlineExceeded) || (isNetError && timeout.Timeout())
 }
 
 // Close closes the connection at once. It skips TLS close_notify, which takes seconds if the peer is

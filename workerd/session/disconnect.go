@@ -19,22 +19,22 @@ func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, err
 		s.route.leader = ""
 		s.route.preferred = ""
 	}
-	var elsewhere *redirectError
-	var ended *endedError
-	var refused *RefusedError
+	refused, isRefused := errors.AsType[*RefusedError](err)
+	ended, hasEnded := errors.AsType[*endedError](err)
+	elsewhere, isRedirect := errors.AsType[*redirectError](err)
 	switch {
-	case errors.As(err, &refused):
+	case isRefused:
 		return 0, refused
-	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
+	case hasEnded && client.Reason(ended.err) == reason.Unauthenticated:
 		// The node had accepted the worker, so the capability must have been revoked since. That also
 		// ended the leases, and no other node's answer can change it.
 		return 0, &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
-	case errors.As(err, &ended):
+	case hasEnded:
 		return s.handleSessionEnd(st, ended, now), nil
 	case client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
 		return s.delayNextDial(st.addr, s.spread.recordBusy(false, now)), nil
-	case errors.As(err, &elsewhere):
+	case isRedirect:
 		// Follow a redirect at once, unless it came from the supposed leader. That way, nodes that
 		// name each other as leader do not cause a busy loop.
 		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader {
@@ -55,9 +55,9 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	s.logLimiter = logLimiter{}
 	s.metrics.lost.WithLabelValues(e.metricLabel()).Inc()
 	s.route.recordLost(st.addr)
-	var elsewhere *redirectError
+	elsewhere, isRedirect := errors.AsType[*redirectError](e)
 	switch {
-	case errors.As(e, &elsewhere):
+	case isRedirect:
 		s.followRedirect(dialTarget{addr: st.addr}, elsewhere, now)
 	case errors.Is(e, errRenewed):
 		s.log.Info("reconnecting with the reloaded capability or changed features")

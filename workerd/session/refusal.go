@@ -58,8 +58,8 @@ func classifyError(err error) errorClass {
 // errorText returns an error as one line for the operator.
 func errorText(err error) string {
 	message := err.Error()
-	var d *dialError
-	if s := mtls.Explain(err); s != "" && errors.As(err, &d) {
+	d, isDialError := errors.AsType[*dialError](err)
+	if s := mtls.Explain(err); s != "" && isDialError {
 		message = d.addr + ": " + s
 	} else if s, ok := status.FromError(err); ok {
 		message = s.Message()

@@ -68,9 +68,9 @@ func (e *endedError) Unwrap() error { return e.err }
 
 // metricLabel returns the reason for the session's end as a metric label.
 func (e *endedError) metricLabel() string {
-	var to *redirectError
+	_, isRedirect := errors.AsType[*redirectError](e)
 	switch {
-	case errors.As(e, &to):
+	case isRedirect:
 		return "redirect"
 	case errors.Is(e, errDirect):
 		return "direct"

@@ -191,8 +191,8 @@ func TestWrongClusterIsFatal(t *testing.T) {
 	c.Nodes[0].OnSession(l.Serve)
 	w := startSession(t, c, func(s *Session) { s.cluster = "another" })
 	receiveWithin(t, w.done, "the end")
-	var refused *RefusedError
-	if !errors.As(w.err, &refused) || refused.Reason != reason.WrongCluster || !strings.Contains(refused.Error(), "--state-dir") {
+	refused, ok := errors.AsType[*RefusedError](w.err)
+	if !ok || refused.Reason != reason.WrongCluster || !strings.Contains(refused.Error(), "--state-dir") {
 		t.Errorf("ended with %v", w.err)
 	}
 }
@@ -203,8 +203,8 @@ func TestRevokedWorkerGivesUpWithReason(t *testing.T) {
 	c.Nodes[1].OnSession(sessiontest.Redirect(c.Nodes[0].Addr)) // This node only redirects to the node that refuses.
 	w := startSession(t, c, nil)
 	receiveWithin(t, w.done, "the end")
-	var refused *RefusedError
-	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated || !strings.Contains(refused.Error(), "ask for a new one") {
+	refused, ok := errors.AsType[*RefusedError](w.err)
+	if !ok || refused.Reason != reason.Unauthenticated || !strings.Contains(refused.Error(), "ask for a new one") {
 		t.Errorf("ended with %v", w.err)
 	}
 }
@@ -232,8 +232,8 @@ func TestRevocationEndsRunningSession(t *testing.T) {
 	})
 	close(revoke)
 	receiveWithin(t, w.done, "the end")
-	var refused *RefusedError
-	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated {
+	refused, ok := errors.AsType[*RefusedError](w.err)
+	if !ok || refused.Reason != reason.Unauthenticated {
 		t.Errorf("ended with %v", w.err)
 	}
 }

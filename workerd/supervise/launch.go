@@ -113,7 +113,7 @@ func (o startOrder) startFirstRunnable(fork func(path string) (pid int, err erro
 }
 
 func (o startOrder) classifyStartError(err error) error {
-	var errno syscall.Errno
+	errno, isErrno := errors.AsType[syscall.Errno](err)
 	switch {
 	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
 		return fmt.Errorf("start %q: %w; the job or this machine is short of processes or memory", o.Argv[0], err)
@@ -121,7 +121,7 @@ func (o startOrder) classifyStartError(err error) error {
 		return o.startError(syscall.ENOENT, "its interpreter is not installed")
 	case errors.Is(err, syscall.E2BIG):
 		return o.startError(syscall.E2BIG, "its arguments and environment are too long")
-	case errors.As(err, &errno):
+	case isErrno:
 		return o.startError(errno, errno.Error())
 	}
 	return err

@@ -91,8 +91,7 @@ func (r *Runner) Run(ctx context.Context, c Command, out io.Writer) (Exit, error
 	}
 	exit, err := p.runCommand(ctx, c, out)
 	r.releaseSupervisor(p)
-	var start *StartError
-	if err != nil && !errors.As(err, &start) {
+	if _, isStartError := errors.AsType[*StartError](err); err != nil && !isStartError {
 		err = fmt.Errorf("run %q: %w", c.Argv[0], err)
 	}
 	return exit, err

@@ -126,15 +126,15 @@ func TestStartErrors(t *testing.T) {
 		} {
 			c := Command{Argv: []string{argv0}, Dir: dir, Env: []string{"PATH=/usr/bin:" + dir}}
 			_, err := r.Run(t.Context(), c, io.Discard)
-			var fault *StartError
-			if !errors.As(err, &fault) || fault.Code() != want {
+			fault, ok := errors.AsType[*StartError](err)
+			if !ok || fault.Code() != want {
 				t.Errorf("%s: %v, want a StartError of code %d", argv0, err, want)
 			}
 		}
 		huge := shellCommand("m", "true")
 		huge.Env = append(huge.Env, "HUGE="+strings.Repeat("x", 1<<20))
-		var fault *StartError
-		if _, err := r.Run(t.Context(), huge, io.Discard); !errors.As(err, &fault) || fault.Errno != syscall.E2BIG {
+		_, err := r.Run(t.Context(), huge, io.Discard)
+		if fault, ok := errors.AsType[*StartError](err); !ok || fault.Errno != syscall.E2BIG {
 			t.Errorf("a huge variable: %v", err)
 		}
 	})
@@ -175,8 +175,8 @@ func TestPathLookupUsesCommandUser(t *testing.T) {
 			t.Errorf("ran %q", out)
 		}
 		c.Env = []string{"PATH=" + dirs[0] + ":" + dirs[1]}
-		var fault *StartError
-		if _, err := r.Run(t.Context(), c, io.Discard); !errors.As(err, &fault) || fault.Code() != 126 {
+		_, err := r.Run(t.Context(), c, io.Discard)
+		if fault, ok := errors.AsType[*StartError](err); !ok || fault.Code() != 126 {
 			t.Errorf("where there is none: %v, want a StartError of code 126", err)
 		}
 		c.User = nil

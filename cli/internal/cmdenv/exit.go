@@ -83,14 +83,14 @@ func OutcomeError(o *pb.Outcome) error {
 }
 
 func ExitCode(err error) int {
-	var coded *CodedError
-	var down *client.UnavailableError
+	coded, isCoded := errors.AsType[*CodedError](err)
+	_, isDown := errors.AsType[*client.UnavailableError](err)
 	switch {
 	case err == nil:
 		return ExitOK
-	case errors.As(err, &coded):
+	case isCoded:
 		return coded.code
-	case errors.As(err, &down):
+	case isDown:
 		return ExitUnreachable
 	case client.Reason(err) != "":
 		return refusedOrDown(err)

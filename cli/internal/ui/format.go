@@ -84,8 +84,7 @@ func ShowPause(t *Table, p *pb.Pause) {
 
 // DescribeCallError says in one line why a call to one node failed.
 func DescribeCallError(err error) string {
-	var down *client.UnavailableError
-	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
+	if down, isDown := errors.AsType[*client.UnavailableError](err); isDown && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
 		err = down.Nodes[0].Err
 	}
 	return Clean(client.Brief(err))

@@ -269,9 +269,9 @@ func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, 
 func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
 func classifyError(err error) (code int, title string) {
-	var down *client.UnavailableError
-	var runs *rerun.RunningError
-	var shared *rerun.SharedError
+	_, isShared := errors.AsType[*rerun.SharedError](err)
+	_, isRunning := errors.AsType[*rerun.RunningError](err)
+	_, isDown := errors.AsType[*client.UnavailableError](err)
 	switch why := client.Reason(err); {
 	case errors.Is(err, errNoPage):
 		return http.StatusNotFound, "Page not found"
@@ -279,19 +279,19 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusBadRequest, "Invalid request"
 	case errors.Is(err, errLargeForm):
 		return http.StatusRequestEntityTooLarge, "The form is too large"
-	case errors.Is(err, errCannotRead), errors.As(err, &shared):
+	case errors.Is(err, errCannotRead), isShared:
 		return http.StatusForbidden, "Your capability does not allow this"
 	case errors.Is(err, errArtifactsNotPublic):
 		return http.StatusForbidden, "These artifacts are not public"
 	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
-	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets), errors.Is(err, rerun.ErrStreams):
+	case isRunning, errors.Is(err, rerun.ErrSecrets), errors.Is(err, rerun.ErrStreams):
 		return http.StatusConflict, "The job was not submitted again"
 	case errors.Is(err, errTooManyStreams):
 		return http.StatusTooManyRequests, "Too many open logs"
 	case errors.Is(err, errArtifactsBusy):
 		return http.StatusTooManyRequests, "Too many downloads"
-	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
+	case isDown, why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
 		return http.StatusServiceUnavailable, "The cluster does not answer"
 	case why == reason.StoreBroken:
 		return http.StatusServiceUnavailable, "The cluster's store for files does not work"

@@ -86,8 +86,8 @@ func TestReadErrors(t *testing.T) {
 		{strings.Repeat("a", MaxBytes+1), Pos{1, 1}, "limit"},
 	} {
 		_, _, err := Read(c.text)
-		var fault *Error
-		if !errors.As(err, &fault) || fault.Pos != c.pos || !strings.Contains(fault.Text, c.says) {
+		fault, ok := errors.AsType[*Error](err)
+		if !ok || fault.Pos != c.pos || !strings.Contains(fault.Text, c.says) {
 			t.Errorf("%.40q: %v, want %q at %v", c.text, err, c.says, c.pos)
 		}
 	}

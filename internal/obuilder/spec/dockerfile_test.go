@@ -113,8 +113,8 @@ func TestDockerfileRefusesInexpressibleSteps(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := s.Dockerfile(true)
-		var fault *sexp.Error
-		if !errors.As(err, &fault) || fault.Pos != (sexp.Pos{Line: 1, Column: 23}) || got != "" {
+		fault, ok := errors.AsType[*sexp.Error](err)
+		if !ok || fault.Pos != (sexp.Pos{Line: 1, Column: 23}) || got != "" {
 			t.Errorf("%s: %v\n%s", text, err, got)
 		}
 	}

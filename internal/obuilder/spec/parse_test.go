@@ -116,8 +116,8 @@ var badInput = []struct {
 func TestBadInput(t *testing.T) {
 	for _, c := range badInput {
 		s, err := Parse(c.text)
-		var fault *sexp.Error
-		if !errors.As(err, &fault) || s != nil {
+		fault, ok := errors.AsType[*sexp.Error](err)
+		if !ok || s != nil {
 			t.Errorf("%s: %v", c.text, err)
 			continue
 		}

@@ -179,8 +179,8 @@ func (t *term) completionCommand(f *flow) *pb.Command {
 
 // handleProposalResult handles the outcome of a proposal. It runs on the commit goroutine and must be quick.
 func (t *term) handleProposalResult(f *flow, err error) {
-	var refusal *fsm.Refusal
-	if err != nil && !errors.As(err, &refusal) {
+	refusal, isRefusal := errors.AsType[*fsm.Refusal](err)
+	if err != nil && !isRefusal {
 		t.handleFailedProposal(f, err)
 		return
 	}

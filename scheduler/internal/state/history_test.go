@@ -52,8 +52,9 @@ func TestHistory(t *testing.T) {
 	for i := range uint64(maxHistory/4 + 10) {
 		h.addEntry(10+i, entryEvents(4), st)
 	}
-	var gone *GoneError
-	if _, _, _, err := h.readEvents(Position{Index: 5}, 10); !errors.As(err, &gone) || gone.First != 20 {
+	_, _, _, err = h.readEvents(Position{Index: 5}, 10)
+	gone, ok := errors.AsType[*GoneError](err)
+	if !ok || gone.First != 20 {
 		t.Fatalf("of what is too old: %v", err)
 	}
 	if found, _, _, err := h.readEvents(Position{Index: gone.First}, 1); err != nil || found[0].Index != gone.First {
@@ -63,7 +64,8 @@ func TestHistory(t *testing.T) {
 		t.Errorf("%d events are kept", h.events)
 	}
 	h.resetAt(90_000)
-	if _, _, _, err := h.readEvents(Position{Index: 90_000}, 1); !errors.As(err, &gone) || gone.First != 90_001 {
+	_, _, _, err = h.readEvents(Position{Index: 90_000}, 1)
+	if gone, ok := errors.AsType[*GoneError](err); !ok || gone.First != 90_001 {
 		t.Errorf("before a snapshot: %v", err)
 	}
 }

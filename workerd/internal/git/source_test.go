@@ -289,7 +289,7 @@ func TestFailureClassification(t *testing.T) {
 		handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(answer) })
 		s.before.Store(&handler)
 		_, _, err := b.checkout(t.Context(), r.url, commit)
-		if failure := (*jobfault.Failure)(nil); !errors.As(err, &failure) {
+		if _, ok := errors.AsType[*jobfault.Failure](err); !ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -57,8 +57,7 @@ func TestSubmodulesMissing(t *testing.T) {
 	addSubmodule(r, "lib", "http://127.0.0.1:1/nothing.git", strings.Repeat("e", 40))
 	r.push("refs/heads/main")
 	_, _, err = b.checkout(t.Context(), r.url, r.head())
-	var failure *jobfault.Failure
-	if err == nil || errors.As(err, &failure) {
+	if _, isFailure := errors.AsType[*jobfault.Failure](err); err == nil || isFailure {
 		t.Errorf("a submodule's server that is down: %v", err)
 	}
 }

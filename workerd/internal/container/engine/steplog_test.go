@@ -45,8 +45,7 @@ func TestDiskErrorKeepsAStepsOwnFailure(t *testing.T) {
 // The worker kills a step whose output it cannot take, so a killed step is not at fault.
 func TestDiskErrorIsWorkersFault(t *testing.T) {
 	err := withDiskError(&jobfault.Failure{Text: "the command exited with code 137", ExitCode: 137}, syscall.EIO, t.TempDir())
-	var failure *jobfault.Failure
-	if errors.As(err, &failure) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "code 137") {
+	if _, ok := errors.AsType[*jobfault.Failure](err); ok || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "code 137") {
 		t.Errorf("%v", err)
 	}
 }

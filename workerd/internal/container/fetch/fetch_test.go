@@ -175,9 +175,8 @@ func TestMirrorGetsNoLogins(t *testing.T) {
 
 func TestCredentials(t *testing.T) {
 	ref := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), requireLogin) + "/a:v1"
-	var failure *jobfault.Failure
 	_, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
-	if !errors.As(err, &failure) || !strings.Contains(err.Error(), "--secret docker-config:FILE") {
+	if _, ok := errors.AsType[*jobfault.Failure](err); !ok || !strings.Contains(err.Error(), "--secret docker-config:FILE") {
 		t.Errorf("without credentials: %v", err)
 	}
 	img, err := fetch.New(fetch.Config{Keychain: keychain{}}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
@@ -253,15 +252,14 @@ func TestWrongReferences(t *testing.T) {
 		host + "/b:v1":               "does not exist in its registry",
 		host + "/a@sha256:" + strings.Repeat("0", 64): "does not exist in its registry",
 	} {
-		var failure *jobfault.Failure
-		if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(),
-			io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), says) {
+		_, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
+		if _, ok := errors.AsType[*jobfault.Failure](err); !ok || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", ref, err)
 		}
 	}
 	for _, ref := range []string{"docker-archive:" + file, "docker-archive:" + file + "x", "oci:" + filepath.Dir(file)} {
-		var failure *jobfault.Failure
-		if _, err := fetch.New(fetch.Config{Local: true}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard); !errors.As(err, &failure) {
+		_, err := fetch.New(fetch.Config{Local: true}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
+		if _, ok := errors.AsType[*jobfault.Failure](err); !ok {
 			t.Errorf("%s: %v", ref, err)
 		}
 	}

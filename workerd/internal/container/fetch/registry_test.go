@@ -132,11 +132,11 @@ func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
 func TestRegistryOutage(t *testing.T) {
 	s := httptest.NewServer(http.NotFoundHandler())
 	s.Close()
-	var away *outage.Error
-	var failure *jobfault.Failure
 	c := fetch.Config{Outages: outage.Waiter{Limit: time.Millisecond}}
 	_, err := fetch.New(c).Fetch(t.Context(), strings.TrimPrefix(s.URL, "http://")+"/a:v1", nil, t.TempDir(), io.Discard)
-	if !errors.As(err, &away) || errors.As(err, &failure) || !strings.Contains(err.Error(), "registry 127.0.0.1") {
+	_, isAway := errors.AsType[*outage.Error](err)
+	_, isFailure := errors.AsType[*jobfault.Failure](err)
+	if !isAway || isFailure || !strings.Contains(err.Error(), "registry 127.0.0.1") {
 		t.Errorf("%v", err)
 	}
 }
@@ -147,8 +147,7 @@ func TestRegistryWithoutAHost(t *testing.T) {
 	c := fetch.Config{Outages: outage.Waiter{Limit: time.Second}}
 	// this name is invalid, so no name server is asked
 	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard)
-	var failure *jobfault.Failure
-	if !errors.As(err, &failure) || !strings.Contains(err.Error(), "host registry..nowhere does not exist") {
+	if _, ok := errors.AsType[*jobfault.Failure](err); !ok || !strings.Contains(err.Error(), "host registry..nowhere does not exist") {
 		t.Errorf("%v", err)
 	}
 }
@@ -233,9 +232,8 @@ func TestOldManifest(t *testing.T) {
 	if err != nil || answer.Body.Close() != nil || answer.StatusCode != http.StatusCreated {
 		t.Fatal(answer, err)
 	}
-	var failure *jobfault.Failure
-	if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), host+"/a:old", nil, t.TempDir(),
-		io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), "schema 1") {
+	_, err = fetch.New(fetch.Config{}).Fetch(t.Context(), host+"/a:old", nil, t.TempDir(), io.Discard)
+	if _, ok := errors.AsType[*jobfault.Failure](err); !ok || !strings.Contains(err.Error(), "schema 1") {
 		t.Errorf("%v", err)
 	}
 }
@@ -286,8 +284,8 @@ func TestPlatforms(t *testing.T) {
 		}
 		for _, ref := range []string{host + "/a:" + tag, "oci:" + dir} {
 			img, err := fetch.New(fetch.Config{Local: true}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
-			var failure *jobfault.Failure
-			if c.want == "" && (!errors.As(err, &failure) ||
+			_, isFailure := errors.AsType[*jobfault.Failure](err)
+			if c.want == "" && (!isFailure ||
 				!strings.Contains(err.Error(),
 					"it is not available for linux/"+runtime.GOARCH+", which this worker runs, only for linux/mips64")) {
 				t.Errorf("%s: %v, %v", ref, img, err)

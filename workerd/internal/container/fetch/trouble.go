@@ -83,17 +83,17 @@ func (r *registry) classifyLoginError(err error) error {
 
 // isUnavailable reports whether a registry does not answer, or says that it cannot work now.
 func isUnavailable(err error) bool {
-	var answer *transport.Error
-	var unreachable *net.OpError
-	var unknown *net.DNSError
-	var slow net.Error
+	answer, isAnswer := errors.AsType[*transport.Error](err)
+	_, isUnreachable := errors.AsType[*net.OpError](err)
+	_, isUnknown := errors.AsType[*net.DNSError](err)
+	slow, isNetError := errors.AsType[net.Error](err)
 	switch {
-	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
-	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests:
+	case isAnswer && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
+	case isAnswer && answer.StatusCode == http.StatusTooManyRequests:
 		// Only a mirror or a fetcher that fails fast gets here. Otherwise rateLimitTransport retries such requests.
-	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case isUnreachable, isUnknown, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 	case errors.Is(err, errStalled):
-	case errors.As(err, &slow) && slow.Timeout(): // A timeout, for example in a TLS handshake.
+	case isNetError && slow.Timeout(): // A timeout, for example in a TLS handshake.
 	default:
 		return false
 	}

@@ -52,9 +52,9 @@ func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string
 		again.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
 	out, err := again.CombinedOutput()
-	var failed *exec.ExitError
+	_, hasFailed := errors.AsType[*exec.ExitError](err)
 	switch {
-	case errors.As(err, &failed):
+	case hasFailed:
 		t.Errorf("%s", out)
 	case err != nil:
 		testenv.Missing(t, fmt.Sprintf("no mount namespace for a small disk: %v", err))

@@ -79,8 +79,8 @@ func TestOutputParserTellsStepsApart(t *testing.T) {
 		if out.String() != want {
 			t.Errorf("in pieces of %d:\n%s\nwant\n%s", size, out.String(), want)
 		}
-		var failure *jobfault.Failure
-		if err := n.buildError(); !errors.As(err, &failure) || failure.Text != "broke" {
+		err := n.buildError()
+		if failure, ok := errors.AsType[*jobfault.Failure](err); !ok || failure.Text != "broke" {
 			t.Errorf("%v", err)
 		}
 	}

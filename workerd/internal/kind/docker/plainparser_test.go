@@ -126,8 +126,8 @@ func (c *byteCounter) Write(p []byte) (int, error) {
 func TestDockerThatMixesSteps(t *testing.T) {
 	p := &Program{version: "24.0.1", buildkit: true, buildx: "/usr/libexec/docker/cli-plugins/docker-buildx"}
 	err := p.Build(t.Context(), Request{Secrets: []string{"token"}}, io.Discard)
-	var failure *jobfault.Failure
-	if !errors.As(err, &failure) || !strings.Contains(failure.Text, "install buildx 0.20") || !strings.Contains(p.String(), "install buildx 0.20") {
+	failure, ok := errors.AsType[*jobfault.Failure](err)
+	if !ok || !strings.Contains(failure.Text, "install buildx 0.20") || !strings.Contains(p.String(), "install buildx 0.20") {
 		t.Errorf("%s: %v", p, err)
 	}
 }

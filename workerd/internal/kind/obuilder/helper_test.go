@@ -229,8 +229,8 @@ func (b *fixture) mustFail(r obuilder.Request, says string) *jobfault.Failure {
 	b.Helper()
 	out := newOutput()
 	_, err := b.Build(b.Context(), r, out)
-	var f *jobfault.Failure
-	if !errors.As(err, &f) {
+	f, ok := errors.AsType[*jobfault.Failure](err)
+	if !ok {
 		b.Fatalf("%v; log:\n%s", err, out)
 	}
 	if !strings.Contains(f.Text, says) {

@@ -145,8 +145,8 @@ func TestEqualStepsFailTogether(t *testing.T) {
 	_ = at.Close()
 	for _, s := range []*runningBuild{one, two} {
 		testenv.Receive(t, s.ended)
-		var f *jobfault.Failure
-		if !errors.As(s.err, &f) || f.ExitCode != 7 {
+		f, ok := errors.AsType[*jobfault.Failure](s.err)
+		if !ok || f.ExitCode != 7 {
 			t.Errorf("%v; log:\n%s", s.err, s)
 		}
 	}
