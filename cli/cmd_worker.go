@@ -42,7 +42,6 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 			"On Windows, Ctrl-C takes the place of SIGTERM.\n\n" +
 			"Exit codes:\n" +
 			"  0  the worker was stopped, or is done (--exit-when-idle, --one-job)\n" +
-			"  1  its unit has PrivateTmp, and /tmp was emptied: it needs a restart\n" +
 			"  2  the configuration is invalid, or a program that it needs is missing\n" +
 			"  4  the cluster refuses this worker\n" +
 			"  7  any other error",
@@ -149,9 +148,6 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 	<-listened
 	if _, ok := errors.AsType[*workerd.RefusedError](err); ok {
 		return false, cmdenv.WithExitCode(cmdenv.ExitRefused, err)
-	}
-	if errors.Is(err, workerd.ErrTmpDeleted) {
-		return false, cmdenv.WithExitCode(1, err)
 	}
 	return w.Restart(), err
 }

@@ -76,7 +76,6 @@ func (w *Worker) retireWorker(why string) {
 
 // admitAttempt adds an attempt to the table. It returns an error if the attempt must not run.
 func (w *Worker) admitAttempt(a *attempt) error {
-	w.drainIfTmpDeleted() // now, so that the job loses no attempt before the next periodic check
 	refusal := w.table.addAttempt(a)
 	if w.cfg.OneJob {
 		w.table.refuseNewGrants("the worker runs only one job")

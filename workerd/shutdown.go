@@ -25,7 +25,6 @@ const (
 	byUpdate                                // the cluster requested an update
 	byRetirement                            // the worker's own decision, as with --one-job
 	byRefusal                               // the cluster will never accept this worker
-	byDeletedTmp                            // the unit's /tmp or /var/tmp was deleted
 )
 
 // shutdown is the state of a worker's exit. Only enterPhase changes it.

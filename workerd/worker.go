@@ -32,6 +32,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/cachehints"
 	"github.com/weirbuild/weir/workerd/internal/journal"
+	"github.com/weirbuild/weir/workerd/internal/process/systemd"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/logship"
 	"github.com/weirbuild/weir/workerd/session"
@@ -185,12 +186,16 @@ func (w *Worker) failInterrupted() {
 }
 
 // Run runs the worker until it is drained or stopped, and then returns nil. It returns a
-// *[RefusedError] if the cluster will never accept this worker, or [ErrTmpDeleted]. When ctx ends, Run behaves
+// *[RefusedError] if the cluster will never accept this worker. When ctx ends, Run behaves
 // as after Stop. No process of the worker is left when it returns; call Restart to learn
 // whether to start it again.
 func (w *Worker) Run(ctx context.Context) error {
 	w.log.Info("worker starts", "name", w.cfg.Name, "pool", w.cfg.Pool, "slots", w.cfg.Slots, "metrics", w.http.listenAddress(),
 		"unacknowledged_results", w.journal.Waiting(), "version", w.cfg.Version)
+	if systemd.IsInPrivateTmp("/tmp") {
+		w.log.Warn("the worker's unit has PrivateTmp, so no job can start once somebody has emptied /tmp: " +
+			"remove that line from the unit, run systemctl daemon-reload, and restart the worker")
+	}
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	group, background := errgroup.WithContext(background)
@@ -219,9 +224,6 @@ func (w *Worker) Run(ctx context.Context) error {
 	w.storeCacheHints()
 	if err == nil && w.Restart() {
 		w.runUpdate(ctx)
-	}
-	if err == nil && w.needsUnitRestart() {
-		err = ErrTmpDeleted
 	}
 	w.log.Info("worker stopped", "unacknowledged_results", w.journal.Waiting())
 	return errors.Join(err, w.close())
@@ -288,7 +290,6 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 		}
 		_ = w.journal.Sync() // noNewJobsReason reports the error
 		w.finishLogs()
-		w.drainIfTmpDeleted()
 		why := w.noNewJobsReason()
 		if why != logged {
 			w.logReady(logged, why)
@@ -328,9 +329,6 @@ func (w *Worker) finishLogs() {
 
 // noNewJobsReason returns the reason why the worker takes no new jobs, or "" if it takes them.
 func (w *Worker) noNewJobsReason() string {
-	if w.shutdown.isCaused(byDeletedTmp) {
-		return ErrTmpDeleted.Error()
-	}
 	if w.isLeaving() {
 		return statustext.Draining
 	}

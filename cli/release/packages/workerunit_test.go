@@ -19,27 +19,13 @@ func TestWorkerUnderItsUnit(t *testing.T) {
 	checkFailureInShutdown(c.own, c.named["w1"])
 }
 
-// checkEmptiedTmp leaves the worker with PrivateTmp, as in the unit of 0.12.0.
 func checkEmptiedTmp(own, worker *machine) {
-	const emptyTmp = "rm -rf /tmp/* /var/tmp/systemd-private-*"
+	const emptyTmp = "rm -rf /tmp/* /var/tmp/*"
 	const useTmp = submitToLinux + "--network private -- sh -c 'echo built >/tmp/out && cat /tmp/out'"
 	pids := worker.run(showPIDs)
 	worker.run(emptyTmp)
 	own.expect(useTmp, 0, "built\n")
 	worker.expect(showPIDs, 0, pids)
-
-	writeDropIn(worker, "weir-worker", "PrivateTmp=yes")
-	worker.run("systemctl restart weir-worker")
-	own.run("weir pool set linux --attempts 1" + asAdmin)
-	const longBuild = "echo begun; until [ -e /srv/end ]; do sleep 0.1; done"
-	long := strings.TrimSpace(own.run(submitToLinux + "--detach -- sh -c '" + longBuild + "' 2>submit.log"))
-	own.await("weir logs " + long + asAdmin + " | grep -x begun")
-	worker.run(emptyTmp)
-	next := strings.TrimSpace(own.run(submitToLinux + "--detach -- true 2>submit.log"))
-	own.await("weir worker show linux w1" + asAdmin + " | grep 'PrivateTmp was deleted'")
-	worker.run("touch /srv/end")
-	own.run("weir job wait " + long + asAdmin + "; weir job wait " + next + asAdmin + "; weir pool set linux --reset attempts" + asAdmin)
-	worker.expect("journalctl --unit weir-worker", 0, "status=1/FAILURE")
 }
 
 func checkSharedPaths(own, worker *machine) {
