@@ -102,7 +102,7 @@ const (
 )
 
 // featureLevel is fsm.FeatureLevel, which this package may not import.
-const featureLevel = 22
+const featureLevel = 23
 
 // Default returns the configuration that flags start from.
 func Default() Config {
