@@ -49,7 +49,7 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, erro
 func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
 	return w.files.Begin(transfer.Grant{
 		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client, DefaultPlatform: w.cfg.Platform,
-		Proof: w.proveLease(g.Job, g.Lease),
+		Proof: w.proveLease(g.Job, g.Lease), CacheKey: w.cfg.CacheKey(),
 	})
 }
 

@@ -30,6 +30,24 @@ func TestBuildKnowsItsRun(t *testing.T) {
 	r.checkScript("export TURBO_SCM_BASE=other; weir run --ci auto --ci-step 1"+show, 0, "this is the old result")
 }
 
+func TestCacheNoticesANamedVariable(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.commit(map[string]string{
+		".weir.yaml": "pool: " + pool + "\ncache: [out]", ".gitignore": "out",
+		"Makefile": "test: out/base\n\t@echo built for $$(cat $<)\nout/base: Makefile\n\techo $(GITHUB_BASE_REF) >$@\n",
+	})
+	r := w.newRunner()
+	step := func(job string, variables ...string) string {
+		r.setVariables(append(variables, "GITHUB_JOB="+job)...)
+		return "weir run --ci auto -- make test"
+	}
+	r.checkScript(step("1", "GITHUB_BASE_REF=one"), 0, `GITHUB_BASE_REF, since "Makefile" names it`, "built for one")
+	r.checkScript(step("2", "GITHUB_HEAD_REF=unnamed"), 0, "Caches: 0 of")
+	r.checkScript(step("3", "GITHUB_BASE_REF=two"), 0, `another value of "GITHUB_BASE_REF"`, "built for two")
+	r.checkScript("weir exec --env GITHUB_BASE_REF=desk -- make test", 0, "built for desk")
+}
+
 func TestPassExitCode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -66,7 +66,7 @@ func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error 
 		if s.Links > 1 {
 			moved[s.Inode] = true
 		}
-		if path.Base(name) == ".ninja_log" && s.Mode.IsRegular() {
+		if path.Base(name) == ninjaLogName && s.Mode.IsRegular() {
 			ninjaLogs = append(ninjaLogs, filepath.Join(top, name))
 		}
 		return dir.SetTime(path.Base(name), moveBack(s.Modified))

@@ -118,7 +118,7 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 		func(idle *dirstore.Copy) bool { // prefer a copy that was last used together with another of this job's caches
 			return slices.ContainsFunc(c.open, func(other *openCache) bool { return other.label == fromWorker && other.copy.UsedBy == idle.UsedBy })
 		},
-		func(idle *dirstore.Copy) bool { return o.inCheckout != "" && a.isSameInvocation(idle.BuiltBy) },
+		func(idle *dirstore.Copy) bool { return o.inCheckout != "" && c.isSameInvocation(idle.BuiltBy) },
 		func(idle *dirstore.Copy) bool { return idle.Command == a.hashCommand() },
 		func(*dirstore.Copy) bool { return true },
 	}

@@ -73,13 +73,16 @@ func TestDateRenewsWhatHasChanged(t *testing.T) {
 		"an edit":                       {before: "a=1 d/b=1", now: "d/b=1 a=2", want: "a"},
 		"a deleted file":                {before: "a=1 d/b=1 d/c=1", now: "a=1 d/b=1", want: "d"},
 		"a link":                        {before: "d/x=1 e/x=2 l=->d", now: "d/x=1 e/x=2 l=->e", want: "e e/x l"},
+		"a link out":                    {before: "l=->/old a=1", now: "a=1 l=->/new", want: ". a l"},
+		"a link to a link out":          {before: "a=1 d/x=->../../x l=->a", now: "a=1 d/x=->../../x l=->d", want: ". a d d/x l"},
+		"a link out that stays":         {before: "l=->/old a=1 b=1", now: "l=->/old a=1 b=2", want: "b"},
 		"generated again, and the same": {before: "out=1 in=1", job: map[string]string{"out": "1"}, now: "out=1 in=1", want: "out"},
 		"generated, and out of date":    {before: "out=1 in=2", job: map[string]string{"out": "2"}, now: "out=1 in=2", want: "out in"},
 		"generated, and removed":        {before: "out=1 in=2", job: map[string]string{"out": ""}, now: "out=1 in=2", want: ". out in"},
 		"up to date in another tree":    {before: "in=2 out=2", now: "out=1 in=2", want: "out in"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if runtime.GOOS == "windows" && name == "a link" {
+			if runtime.GOOS == "windows" && strings.HasPrefix(name, "a link") {
 				t.Skip("links need a privilege")
 			}
 			root, first := dateTree(t, nil, strings.Fields(c.before)...)

@@ -143,6 +143,8 @@ func (s *Sources) LeaveDirs(cache string) {
 	maps.DeleteFunc(s.byName, func(name string, f *source) bool { return f.Mode.IsDir() && tree.IsWithin(name, cache) })
 }
 
+func (s *source) isLink() bool { return s.Mode&fs.ModeSymlink != 0 }
+
 func (s *source) isInputFile() bool { return s.Origin == Input && !s.Mode.IsDir() }
 
 // visitTree calls visit for a source and, if it is a directory, for all below it.

@@ -53,6 +53,7 @@ type Grant struct {
 	Client     string
 
 	DefaultPlatform string // the worker's --platform
+	CacheKey        []byte // a secret of the pool's workers, for hashes that are saved with caches
 }
 
 // Limits returns the pool's limits on one bundle.

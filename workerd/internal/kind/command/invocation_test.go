@@ -3,7 +3,8 @@
 package command
 
 import (
-	"encoding/json"
+	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -56,6 +57,48 @@ func TestOnlyTheSameCommandReusesOutputsInTheCheckout(t *testing.T) {
 	}
 }
 
+func TestOtherProgramsOfTheHostBuildEverything(t *testing.T) {
+	f, w := newCacheFixture(t)
+	dir := t.TempDir()
+	install := func(name, text string, mode os.FileMode) {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), mode))
+	}
+	path := &pb.EnvVar{Name: "PATH", Value: dir + ":/missing:build:/usr/bin:/bin"}
+	job := withVariables(f.build("1 1", "", "build"), path)
+	install("cc", "old", 0o755)
+	w.Run(job)
+
+	self, err := os.Executable()
+	testenv.Must(t, errors.Join(err, os.Symlink(self, filepath.Join(dir, "renamed"))))
+	install("cc", "old", 0o755) // as on another host with the same packages
+	install("weir", "new", 0o755)
+	install("weir.previous", "old", 0o755)
+	install("notes", "no program", 0o644)
+	f.newWorker().Run(job).Want(files.Succeeded, "", "restored", builtNothing)
+
+	install("cc", "newer", 0o755)
+	w.Run(job).Want(files.Succeeded, "", fmt.Sprintf("ran on a host with other programs in %q", dir), builtAll)
+	w.Run(withVariables(f.build("1 2", "", "build"), path)).Want(files.Succeeded, "", "built [b.src ] into")
+
+	// A command that has nothing to build again takes the record over.
+	once := withVariables(f.step("1 1", "test -e deps/a || touch deps/a", "deps"), path)
+	w.Run(once)
+	install("ld", "new", 0o755)
+	w.Run(once).Want(files.Succeeded, "", "other programs")
+	w.Run(once).Want(files.Succeeded, "", "0 of 2 source files count as changed")
+}
+
+func TestOtherPassedVariablesBuildEverything(t *testing.T) {
+	f, w := newCacheFixture(t)
+	job := withVariables(f.build("1 1", "", "build"), &pb.EnvVar{Name: "OVERRIDDEN"})
+	f.executor.area.Passed = []string{"CFLAGS=-O1", "OVERRIDDEN=1"}
+	w.Run(job)
+	f.executor.area.Passed = []string{"OVERRIDDEN=2", "CFLAGS=-O1"}
+	w.Run(job).Want(files.Succeeded, "", builtNothing)
+	f.executor.area.Passed = []string{"CFLAGS=-O2"}
+	w.Run(job).Want(files.Succeeded, "", `another value of "CFLAGS" from its worker's --pass-env`, builtAll)
+}
+
 func TestCacheInTheHomeServesEveryCommand(t *testing.T) {
 	f, w := newCacheFixture(t)
 	w.Run(f.build("1 1", "", "~/build"))
@@ -90,41 +133,38 @@ func TestRunForATagAndTheNextBuildEverything(t *testing.T) {
 }
 
 func TestCacheWithoutARecordedCommandIsRebuiltOnce(t *testing.T) {
-	for script, first := range map[string]string{
-		"out=build; " + copySources:        builtAll,
-		"test -e build/a || touch build/a": "an earlier release has not recorded",
+	for _, c := range []struct{ script, dropped, first string }{
+		{"out=build; " + copySources, "built_by", builtAll},
+		{"out=build; " + copySources, "worker", builtAll},
+		{"test -e build/a || touch build/a", "built_by", "an earlier release has not recorded"},
+		{"test -e build/a || touch build/a", "worker", "an earlier release has not recorded"},
 	} {
 		t.Run("", func(t *testing.T) {
 			f, _ := newCacheFixture(t)
 			dir := t.TempDir()
-			job := f.step("1 1", script, "build")
+			job := f.step("1 1", c.script, "build")
 			restart := func() *files.Worker {
 				w := f.NewWorker(t, f.executor, dir)
 				w.Files.ShareCaches = pb.CacheSharing_CACHE_SHARING_OFF
 				return w
 			}
 			restart().Run(job)
-			dropBuiltBy(t, dir)
+			dropField(t, dir, c.dropped)
 			w := restart()
-			w.Run(job).Want(files.Succeeded, "", "kept on this worker", first)
+			w.Run(job).Want(files.Succeeded, "", "kept on this worker", c.first)
 			w.Run(job).Want(files.Succeeded, "", "0 of 2 source files count as changed")
 		})
 	}
 }
 
-// dropBuiltBy leaves the copies in a worker's directory as release 0.12.0 stores them.
-func dropBuiltBy(t *testing.T, dir string) {
+// dropField leaves the copies in a worker's directory as a release stores them that does not know a field.
+func dropField(t *testing.T, dir, field string) {
 	testenv.Must(t, filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
 		if err != nil || d.Name() != "copy.json" {
 			return err
 		}
 		text, err := os.ReadFile(name)
 		testenv.Must(t, err)
-		var record map[string]json.RawMessage
-		testenv.Must(t, json.Unmarshal(text, &record))
-		delete(record, "built_by")
-		text, err = json.Marshal(record)
-		testenv.Must(t, err)
-		return os.WriteFile(name, text, 0o600)
+		return os.WriteFile(name, bytes.ReplaceAll(text, []byte(`"`+field+`":`), []byte(`"unknown":`)), 0o600)
 	}))
 }

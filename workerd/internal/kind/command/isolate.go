@@ -158,12 +158,8 @@ func (a *attempt) findProgramFiles(env []string) (files []string) {
 	// Clean the path before checking it, not after: following a link, ".." leads elsewhere.
 	candidates := []string{filepath.Clean(name)}
 	if !strings.Contains(name, "/") {
-		for _, variable := range env {
-			if list, ok := strings.CutPrefix(variable, "PATH="); ok {
-				for _, dir := range filepath.SplitList(list) {
-					candidates = append(candidates, filepath.Join(dir, name))
-				}
-			}
+		for _, dir := range listSearchPath(env) {
+			candidates = append(candidates, filepath.Join(dir, name))
 		}
 	}
 	for _, path := range candidates {

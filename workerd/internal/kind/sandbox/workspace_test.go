@@ -64,7 +64,7 @@ func TestWorkspaceKeepsItsImageUntilPullOrFresh(t *testing.T) {
 	run("--fresh", "d: d10 d10")
 }
 
-func TestNewWorkspaceReusesTheOutputsOfAnotherCommand(t *testing.T) {
+func TestNewWorkspaceReusesOnlyTheOutputsOfItsOwnCommand(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	cluster := new(files.Cluster)
 	w := cluster.NewWorker(t, b.executor, t.TempDir())
@@ -76,6 +76,6 @@ func TestNewWorkspaceReusesTheOutputsOfAnotherCommand(t *testing.T) {
 			Caches: []string{"build"}, Workspace: workspace}
 	}
 	w.Run(job("touch build/out", nil)).Want(files.Succeeded, "")
-	w.Run(job("true", &pb.Workspace{Id: "tree", Command: 1})).Want(files.Succeeded, "", "0 of 1 source files count as changed")
-	w.Run(job("true", nil)).Want(files.Succeeded, "", "another command last built in build")
+	w.Run(job("touch build/out", &pb.Workspace{Id: "tree", Command: 1})).Want(files.Succeeded, "", "0 of 1 source files count as changed")
+	w.Run(job("test .gitignore -nt build/out", &pb.Workspace{Id: "other", Command: 1})).Want(files.Succeeded, "", "another command last built in build\n")
 }
