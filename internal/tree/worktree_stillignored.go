@@ -109,6 +109,11 @@ func ListIgnored(ctx context.Context, repoRoot string) (NameSet, error) {
 	return ignored, err
 }
 
+// ListUnignored is like ListUntracked, but also returns the tracked names.
+func ListUnignored(ctx context.Context, repoRoot string) ([]string, error) {
+	return (&gitDir{dir: repoRoot}).listTrackedAndUntracked(ctx)
+}
+
 // ListUntracked returns the untracked files and nested repositories that git does not ignore in a repository.
 func ListUntracked(ctx context.Context, repoRoot string) ([]string, error) {
 	return (&gitDir{dir: repoRoot}).runLsFiles(ctx)

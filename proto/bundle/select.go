@@ -24,8 +24,8 @@ type Selection struct {
 
 	UnusedExclusions []string // exclusions (!PATTERN) that excluded nothing
 	// Ignored lists the paths that a rule left out. For Match, these are the .git paths that no
-	// pattern names. For WorkingTree, they are the paths that git ignores. A directory stands for
-	// all of its content.
+	// pattern names. For WorkingTree, they are the paths that git ignores, and vim's swap files.
+	// A directory stands for all of its content.
 	Ignored []string
 	// Repositories lists the top directories of the repositories in a working tree, parents before
 	// nested repositories. The root of the working tree is "".

@@ -100,24 +100,20 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	return s.limits.Check(all.Files(), all.Bytes)
 }
 
-// addWorkingTree adds the files that belong to a working tree.
+// addWorkingTree adds the files that git lists, and that package sendrule does not leave out.
 func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOptions) error {
 	included, err := parsePatterns(o.Include)
 	if err != nil {
 		return err
 	}
-	examiner := sendrule.NewExaminer(root.Name(), o.Circumstances, included.selects)
-	working := &tree.WorkingTree{Root: root, ListsIgnored: o.ListIgnored, AllDirs: o.EmptyDirs, IndexModes: s.lacksModes, Skip: s.skipName}
-	s.getsParents = true
-	working.Admit = func(name string, info fs.FileInfo, standing tree.Standing) bool {
-		if info.IsDir() { // each file in it gets its own answer, unless the whole directory is held
-			return s.applyAnswer(name, sendrule.Decide(sendrule.Facts{IsTracked: standing.IsTracked, IsHeld: standing.IsHeld}))
-		}
-		if !standing.IsTracked {
-			s.selection.Untracked = append(s.selection.Untracked, name)
-		}
-		return s.applyAnswer(name, sendrule.Decide(examiner.Examine(name, info, standing)))
+	a := &admission{
+		selection: s.selection, examiner: sendrule.NewExaminer(root.Name(), o.Circumstances, included.selects),
+		listsIgnored: o.ListIgnored, otherRepositories: map[string]fs.FileInfo{},
 	}
+	working := &tree.WorkingTree{
+		Root: root, ListsIgnored: o.ListIgnored, AllDirs: o.EmptyDirs, IndexModes: s.lacksModes, Skip: s.skipName, Admit: a.admitName,
+	}
+	s.getsParents = true
 	working.Visit = func(name string, info fs.FileInfo, isExecutable bool) error {
 		err := s.addEntry(name, info)
 		if err == nil && isExecutable && info.Mode().IsRegular() {
@@ -127,28 +123,10 @@ func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOpti
 	}
 	err = working.List(ctx)
 	s.selection.Repositories = working.Repositories
-	s.selection.Ignored = working.Ignored
+	s.selection.Ignored = append(working.Ignored, s.selection.Ignored...)
 	sortEntries(s.selection.Entries)
-	isMissing := func(name string) bool {
-		_, found := findEntry(s.selection.Entries, name)
-		return !found
-	}
-	s.selection.Untracked = slices.DeleteFunc(s.selection.Untracked, isMissing)
-	s.selection.Doubtful = slices.DeleteFunc(s.selection.Doubtful, func(f Skipped) bool { return isMissing(f.Name) })
-	slices.SortFunc(s.selection.Untracked, compareNames)
+	a.finishLists()
 	return err
-}
-
-// applyAnswer notes the reason of an answer, and reports whether the name gets an entry.
-func (s *selector) applyAnswer(name string, answer sendrule.Answer) bool {
-	switch answer.Action {
-	case sendrule.LeaveOut:
-		s.skipName(name, answer.Reason)
-		return false
-	case sendrule.Doubtful:
-		s.selection.Doubtful = append(s.selection.Doubtful, Skipped{Name: name, Reason: answer.Reason})
-	}
-	return true
 }
 
 func sortEntries(entries []Entry) {

@@ -7,18 +7,36 @@ package sendrule
 
 // Facts is all that the decision about one file depends on.
 type Facts struct {
-	IsTracked  bool // the index of the file's own repository has it
+	IsTracked bool // the index of the file's own repository has it
+	// IsInUntrackedRepository means that a repository around that one does not track it, as with a second checkout.
+	IsInUntrackedRepository bool
+
 	IsIgnored  bool // git ignores it
 	IsHeld     bool // git has ignored it earlier; see tree.StillIgnoredFile
 	IsIncluded bool // the user has named it, as with --include
 	IsAtJob    bool // a running job has got the file, and now gets its edits
 	IsInCI     bool // the rules for CI apply
 
+	IsSwapFile   bool // see IsSwapFile
 	IsCapability bool
 	IsSecretFile bool // it is the file of a secret, or of the capability in use
 	IsPrivate    bool // only its owner may read it, although the umask lets others read new files
-	IsWritten    bool // weir itself has put this content there
+	Origin       Origin
 }
+
+// Origin says how a file has got its present content.
+type Origin int
+
+const (
+	// NotWritten means that weir has not put the content there.
+	NotWritten Origin = iota
+	// Written means that the content came from a job, and may be a key: it is an artifact, or the change of a command
+	// that had secrets or included files.
+	Written
+	// WrittenAsSource means that the content is any other change of a command. If such a file is private, that is
+	// usually the work of mktemp.
+	WrittenAsSource
+)
 
 // Action is what happens to a file.
 type Action int
@@ -62,8 +80,8 @@ func Decide(f Facts) Answer {
 	case f.countsAsTracked(), f.IsIncluded:
 		return Answer{Action: Send}
 
-	// The user has chosen to keep it here.
-	case f.IsIgnored:
+	// It belongs on this machine. A swap file has the text of the edited file, even if git ignores that.
+	case f.IsIgnored, f.IsSwapFile:
 		return Answer{LeaveOut, IgnoredReason}
 	case f.IsHeld:
 		return Answer{LeaveOut, HeldReason}
@@ -77,12 +95,17 @@ func Decide(f Facts) Answer {
 		return Answer{Doubtful, CapabilityDoubt}
 	case f.IsSecretFile:
 		return Answer{Doubtful, SecretDoubt}
-	case f.IsPrivate:
+	case f.IsPrivate && f.Origin != WrittenAsSource:
 		return Answer{Doubtful, PrivateDoubt}
-	case f.IsInCI && !f.IsWritten:
+	case f.IsInCI && f.Origin == NotWritten:
 		return Answer{Doubtful, CIDoubt}
 	}
 	return Answer{Action: Send}
 }
 
-func (f Facts) countsAsTracked() bool { return f.IsTracked }
+// countsAsTracked reports whether somebody has added the file to this project. In CI, a nested repository may be
+// another project that an earlier step has checked out. At a desk, the user has put it there.
+func (f Facts) countsAsTracked() bool {
+	isOfOtherProject := f.IsInCI && f.IsInUntrackedRepository
+	return f.IsTracked && !isOfOtherProject
+}

@@ -1,8 +1,10 @@
 package sendrule
 
 import (
+	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,22 +45,52 @@ func NewExaminer(dir string, c Circumstances, isIncluded func(name string) bool)
 // Examine returns the facts about a file or link that git does not ignore. It leaves out those that are costly to
 // find and cannot change the answer.
 func (x *Examiner) Examine(name string, info fs.FileInfo, standing tree.Standing) Facts {
-	const readByOthers = 0o044
-	f := Facts{IsTracked: standing.IsTracked, IsHeld: standing.IsHeld, IsInCI: x.circumstances.IsInCI}
+	f := Facts{
+		IsTracked: standing.IsTracked, IsInUntrackedRepository: standing.IsInUntrackedRepository, IsHeld: standing.IsHeld,
+		IsInCI: x.circumstances.IsInCI,
+	}
 	if f.countsAsTracked() {
 		return f
 	}
 	f.IsIncluded = x.isIncluded != nil && x.isIncluded(name)
 	f.IsAtJob = x.circumstances.IsAtJob != nil && x.circumstances.IsAtJob(name)
-	if f.IsIncluded || f.IsHeld || f.IsAtJob {
+	f.IsSwapFile = IsSwapFile(x.dir, name)
+	if f.IsIncluded || f.IsSwapFile || f.IsHeld || f.IsAtJob {
 		return f
 	}
-	isRegular := info.Mode().IsRegular()
-	f.IsCapability = isRegular && x.holdsCapability(name, info)
+	f.IsCapability = info.Mode().IsRegular() && x.holdsCapability(name, info)
 	f.IsSecretFile = slices.ContainsFunc(x.secrets, func(secret fs.FileInfo) bool { return os.SameFile(info, secret) })
-	f.IsPrivate = isRegular && info.Mode()&readByOthers == 0 && startUmask&readByOthers != readByOthers
-	f.IsWritten = f.IsInCI && x.written.isAsWritten(name)
+	f.IsPrivate = isPrivate(info)
+	if f.IsPrivate || f.IsInCI {
+		f.Origin = x.written.findOrigin(name)
+	}
 	return f
+}
+
+func isPrivate(info fs.FileInfo) bool {
+	const readByOthers = 0o044
+	return info.Mode().IsRegular() && info.Mode()&readByOthers == 0 && startUmask&readByOthers != readByOthers
+}
+
+// IsSwapFile reports whether a file in dir is a swap file of vim: its name ends with .swp, .swo or another such
+// extension down to .saa, and it begins with vim's signature.
+func IsSwapFile(dir, name string) bool {
+	if extension := path.Ext(name); len(extension) != len(".swp") || extension[1] != 's' {
+		return false
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return false
+	}
+	defer root.Close()
+	file, err := tree.Open(root, name)
+	if err != nil { // it is no regular file, or the upload reports the error
+		return false
+	}
+	defer file.Close()
+	start := make([]byte, len("b0VIM "))
+	_, err = io.ReadFull(file, start)
+	return err == nil && start[0] == 'b' && string(start[2:]) == "VIM " // the second byte says how the file is encrypted
 }
 
 func (x *Examiner) holdsCapability(name string, info fs.FileInfo) bool {

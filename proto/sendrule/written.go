@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/git/gitcmd"
@@ -13,26 +14,38 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// WrittenFile is the file in a repository's git directory that lists the untracked files that weir has written in
-// CI, such as artifacts. They are not doubtful there while they keep their content. Each record is a digest in
-// hexadecimal, a space, a name and a zero byte. The file is not in the user's cache, because a step may have no home.
+// WrittenFile is the file in a repository's git directory that lists untracked files that weir has written, so that
+// an Examiner knows their Origin. Each record is a digest in hexadecimal, a space, a name and a zero byte. The records
+// after sourcesHeading are of WrittenAsSource. The file is not in the user's cache, because a CI step may have no home.
 const WrittenFile = "weir-written"
 
+// sourcesHeading is a record without a digest. Release 0.13.0 skips it, and so takes all files for Written.
+const sourcesHeading = "sources"
+
+// writtenRecord is what WrittenFile says about a name.
+type writtenRecord struct {
+	digest tree.Digest
+	origin Origin
+}
+
 // RecordWritten adds files that have just come from a job to the WrittenFile of their repositories. The names are
-// relative to dir.
-func RecordWritten(ctx context.Context, dir string, names []string) error {
-	locator := newLocator(dir)
-	isWritten := map[string]map[string]bool{} // by the repository's root, and the name in it
-	for _, name := range names {
-		repoRoot, inRepository := locator.locateFile(name)
-		if isWritten[repoRoot] == nil {
-			isWritten[repoRoot] = map[string]bool{}
+// relative to dir. Outside CI it records only private files, since the origin of others decides nothing there.
+func RecordWritten(ctx context.Context, dir string, origins map[string]Origin, isInCI bool) error {
+	index := newWrittenIndex(dir)
+	byRepository := map[string]map[string]Origin{} // by the repository's root, and the name in it
+	for name, origin := range origins {
+		if !isInCI && !index.changesAnswerAtDesk(name, origin) {
+			continue
 		}
-		isWritten[repoRoot][inRepository] = true
+		repoRoot, inRepository := index.locateFile(name)
+		if byRepository[repoRoot] == nil {
+			byRepository[repoRoot] = map[string]Origin{}
+		}
+		byRepository[repoRoot][inRepository] = origin
 	}
-	delete(isWritten, "") // these files are in no repository
-	for repoRoot, names := range isWritten {
-		if err := updateWritten(ctx, repoRoot, names); err != nil {
+	delete(byRepository, "") // these files are in no repository
+	for repoRoot, origins := range byRepository {
+		if err := updateWritten(ctx, repoRoot, origins, isInCI); err != nil {
 			return err
 		}
 	}
@@ -40,89 +53,102 @@ func RecordWritten(ctx context.Context, dir string, names []string) error {
 }
 
 // updateWritten also drops the records of files that are no longer untracked.
-func updateWritten(ctx context.Context, repoRoot string, isWritten map[string]bool) error {
+func updateWritten(ctx context.Context, repoRoot string, origins map[string]Origin, isInCI bool) error {
 	file := filepath.Join(gitcmd.FindGitDir(repoRoot), WrittenFile)
 	unlock, err := osfile.Lock(ctx, file+".in-use", osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	untracked, err := tree.ListUntracked(ctx, repoRoot)
+	listUntracked := tree.ListUntracked
+	if outerRoot, _ := gitcmd.FindRootAndPrefix(filepath.Dir(repoRoot)); isInCI && outerRoot != "" {
+		listUntracked = tree.ListUnignored // see Facts.IsInUntrackedRepository
+	}
+	untracked, err := listUntracked(ctx, repoRoot)
 	if err != nil {
 		return err
 	}
 	earlier := readWritten(repoRoot)
-	var records []byte
+	texts := map[Origin][]byte{}
 	for _, name := range untracked {
-		digest, isKnown := earlier[name]
-		if isWritten[name] {
-			digest, err = digestLocal(repoRoot, name)
+		record, isKnown := earlier[name]
+		if origin, isNew := origins[name]; isNew {
+			record.origin = origin
+			record.digest, err = digestLocal(repoRoot, name)
 			isKnown = err == nil
 		}
 		if isKnown {
-			records = fmt.Appendf(records, "%x %s\x00", digest[:], name)
+			texts[record.origin] = fmt.Appendf(texts[record.origin], "%x %s\x00", record.digest[:], name)
 		}
 	}
-	return osfile.WriteFile(file, records, 0o644, osfile.SoleWriter)
+	text := slices.Concat(texts[Written], []byte(sourcesHeading+"\x00"), texts[WrittenAsSource])
+	return osfile.WriteFile(file, text, 0o644, osfile.SoleWriter)
 }
 
-// readWritten returns the digests in a repository's WrittenFile, by name.
-func readWritten(repoRoot string) map[string]tree.Digest {
-	// Without the file, all untracked files are doubtful.
-	records, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(repoRoot), WrittenFile))
-	digests := map[string]tree.Digest{}
-	for record := range strings.SplitSeq(string(records), "\x00") {
-		text, name, _ := strings.Cut(record, " ")
-		if digest, err := hex.DecodeString(text); err == nil && len(digest) == len(tree.Digest{}) {
-			digests[name] = tree.Digest(digest)
+// readWritten returns the records in a repository's WrittenFile, by name.
+func readWritten(repoRoot string) map[string]writtenRecord {
+	// Without the file, weir has written nothing.
+	text, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(repoRoot), WrittenFile))
+	records := map[string]writtenRecord{}
+	origin := Written
+	for record := range strings.SplitSeq(string(text), "\x00") {
+		if record == sourcesHeading {
+			origin = WrittenAsSource
+		}
+		digits, name, _ := strings.Cut(record, " ")
+		if digest, err := hex.DecodeString(digits); err == nil && len(digest) == len(tree.Digest{}) {
+			records[name] = writtenRecord{tree.Digest(digest), origin}
 		}
 	}
-	return digests
+	return records
 }
 
 // writtenIndex looks up the files of one directory in the WrittenFile of their repositories.
 type writtenIndex struct {
-	locator *locator
-	digests map[string]map[string]tree.Digest // by the repository's root, and the name in it
-}
-
-func newWrittenIndex(dir string) *writtenIndex {
-	return &writtenIndex{locator: newLocator(dir), digests: map[string]map[string]tree.Digest{}}
-}
-
-// isAsWritten reports whether weir itself has put a file's content there.
-func (w *writtenIndex) isAsWritten(name string) bool {
-	repoRoot, inRepository := w.locator.locateFile(name)
-	if repoRoot != "" && w.digests[repoRoot] == nil {
-		w.digests[repoRoot] = readWritten(repoRoot)
-	}
-	written, isKnown := w.digests[repoRoot][inRepository]
-	if !isKnown {
-		return false
-	}
-	now, err := digestLocal(repoRoot, inRepository)
-	return err == nil && now == written
-}
-
-// locator finds the repositories of the files in one directory.
-type locator struct {
-	dir    string
-	places map[string]place // by a file's parent directory
+	dir     string
+	places  map[string]place                    // by a file's parent directory
+	records map[string]map[string]writtenRecord // by the repository's root, and the name in it
 }
 
 type place struct{ repoRoot, prefix string }
 
-func newLocator(dir string) *locator { return &locator{dir: dir, places: map[string]place{}} }
+func newWrittenIndex(dir string) *writtenIndex {
+	return &writtenIndex{dir: dir, places: map[string]place{}, records: map[string]map[string]writtenRecord{}}
+}
 
 // locateFile returns the root of a file's repository, or "" if it is in none, and the file's name there.
-func (l *locator) locateFile(name string) (repoRoot, inRepository string) {
-	parent, base := filepath.Split(filepath.Join(l.dir, filepath.FromSlash(name)))
-	p, isKnown := l.places[parent]
+func (w *writtenIndex) locateFile(name string) (repoRoot, inRepository string) {
+	parent, base := filepath.Split(filepath.Join(w.dir, filepath.FromSlash(name)))
+	p, isKnown := w.places[parent]
 	if !isKnown {
 		p.repoRoot, p.prefix = gitcmd.FindRootAndPrefix(parent)
-		l.places[parent] = p
+		w.places[parent] = p
 	}
 	return p.repoRoot, p.prefix + base
+}
+
+func (w *writtenIndex) findOrigin(name string) Origin {
+	repoRoot, inRepository := w.locateFile(name)
+	if repoRoot != "" && w.records[repoRoot] == nil {
+		w.records[repoRoot] = readWritten(repoRoot)
+	}
+	record, isKnown := w.records[repoRoot][inRepository]
+	if !isKnown {
+		return NotWritten
+	}
+	if now, err := digestLocal(repoRoot, inRepository); err != nil || now != record.digest {
+		return NotWritten
+	}
+	return record.origin
+}
+
+// changesAnswerAtDesk reports whether a new record would clear the doubt about a private file, or bring it back.
+func (w *writtenIndex) changesAnswerAtDesk(name string, origin Origin) bool {
+	info, err := os.Lstat(filepath.Join(w.dir, filepath.FromSlash(name)))
+	if err != nil || !isPrivate(info) {
+		return false
+	}
+	return origin == WrittenAsSource || w.findOrigin(name) == WrittenAsSource
 }
 
 // digestLocal returns the digest of a file's content, or of a link's target.

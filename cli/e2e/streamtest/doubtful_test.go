@@ -28,6 +28,41 @@ func TestDoubtfulFiles(t *testing.T) {
 			w.expect(`umask 022; echo 2 >made; weir exec -- cat made`, result{Code: 255, Err: "made " + private})
 			w.expect(`rm made; weir exec -- ls`, result{Out: "a\n"})
 		},
+		"are not the private files that a plain command has made": func(w *world) {
+			w = w.inNewTree("mkdir sub; touch sub/a" + commitAll)
+			const makeFile = ` -- sh -c 'umask 077; echo $WEIR_JOB_ID >made' 2>/dev/null; `
+			for _, place := range []string{"umask 022; cd sub; ", "umask 022; cd sub; export CI=true; "} {
+				w.expect(place+`weir exec`+makeFile+`weir exec -- ls; weir run -- test -s made &>/dev/null; echo $?; rm made`, result{Out: "a\nmade\n0\n"})
+				for _, flag := range []string{"--secret-env TOKEN", "--include a", "--artifact 'm*'"} {
+					w.expect(place+`TOKEN=hush-hush weir exec `+flag+makeFile+`weir exec -- true`, result{Code: 255, Err: "sub/made " + private})
+					w.editTree("rm sub/made")
+				}
+			}
+		},
+		"are the private files of a shell that has seen another command's --include": func(w *world) {
+			w = w.inNewTree("echo .env >.gitignore; echo hush >.env" + commitAll)
+			s := w.startPipedShell("shell")
+			s.expectLine("umask 077; echo 1 >plain", "")
+			w.awaitFile("plain", "1\n")
+			w.expect(`umask 022; weir exec --include .env -- sh -c 'cp .env ~/env' 2>/dev/null`, result{})
+			s.expectLine("cat ~/env >copy", "")
+			w.awaitFile("copy", "hush\n")
+			s.expectEndWith()
+			w.expect(`umask 022; weir run --dry-run 2>/dev/null | grep owner`, result{Out: "  copy " + private + "\n"})
+		},
+		"are not swap files": func(w *world) {
+			w = w.inNewTree("touch a; printf 'b0VIM 9.1' >.a.swp; chmod 600 .a.swp")
+			w.expect(`umask 022; weir exec -- ls -A`, result{Out: ".git\na\n"})
+			s := w.startPipedShell("shell")
+			w.editTree("cp -p .a.swp .b.swp")
+			s.expectLine("ls -A", ".git\na\n")
+			s.expectLine("printf 'b0VIM 9.1' >.c.swp", "")
+			w.awaitFile(".c.swp", "b0VIM 9.1")
+			w.editTree("mkdir listed-again")
+			s.expectLine("rm .c.swp", "")
+			s.expectEndWith()
+			w.editTree("test ! -e .c.swp")
+		},
 		"are all in CI, except those that weir has written": func(w *world) {
 			w = w.inNewTree("mkdir sub; touch sub/a" + commitAll)
 			const step = "export CI=true; cd sub; "

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/sendrule"
@@ -19,8 +18,8 @@ const doubtfulAdvice = "Add what the job does not need to .gitignore, or to .git
 	"Move the file of a secret or of a capability out of the uploaded directory."
 
 // explainDoubtful lists the files for which an upload was refused, and says what to do.
-func (o *FileOptions) explainDoubtful(refusal *upload.DoubtfulError) error {
-	lines := describeDoubtful(planDoubtful(refusal.Files))
+func (o *FileOptions) explainDoubtful(refusal *bundle.DoubtfulError) error {
+	lines := describeDoubtful(planDoubtful(refusal.Selection.Doubtful))
 	if more := len(lines) - maxPlanLines; more > 0 {
 		lines = append(lines[:maxPlanLines], fmt.Sprintf("and %d more", more))
 		if o.Tree != nil {

@@ -38,7 +38,7 @@ func (o *FileOptions) PlanUpload(ctx context.Context, e *cmdenv.Env, cl *client.
 		plan.CiVariables = append(plan.CiVariables, ui.DisplayName(v.Name+"="+v.Value))
 	}
 	addPlannedFiles(plan, o.sent.Preview)
-	plan.Doubtful = planDoubtful(o.sent.Doubtful)
+	plan.Doubtful = planDoubtful(o.sent.Preview.Selection.Doubtful)
 	isReadable := o.findReadableNames()
 	o.addWithheldFiles(plan, isReadable)
 	for i, preview := range o.sent.Preview.Git {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
@@ -97,7 +98,7 @@ func TestEachPoolAndImageHasItsOwnWorkspace(t *testing.T) {
 	}{{"linux", "go", 1, false}, {"linux", "go", 2, false}, {"linux", "node", 1, true}, {"mac", "go", 1, true}, {"linux", "go", 3, false}} {
 		var said bytes.Buffer
 		spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: c.image}}}
-		files := &FileOptions{Tree: tree, pool: &pb.Pool{Name: c.pool}}
+		files := &FileOptions{Tree: tree, pool: &pb.Pool{Name: c.pool}, sent: &writeback.Baseline{}}
 		new(WorkspaceOptions).AddToSpec(t.Context(), &cmdenv.Env{Stderr: &said}, &attach.Job{Request: &pb.SubmitRequest{Spec: spec}}, files)
 		if spec.Workspace.Command != c.command || (said.Len() > 0) != c.isAnnounced {
 			t.Errorf("%+v is command %d, and says %q", c, spec.Workspace.Command, &said)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -34,7 +33,7 @@ const (
 #
 # git:      "nested" is tracked by a repository that the outer one does not track.
 # content:  "secret" is the file of a --secret, "own-cap" that of the capability in use, and "swap" vim's swap file.
-# written:  how weir has put the content there.
+# written:  how weir has put the content there. A change that may be a key counts as a download.
 # callers:  an upload, a shell to which the file is new, a shell whose job has it, and the Go client's UploadDir.
 #           The first four columns are at a desk, and the others in CI.
 
@@ -69,32 +68,23 @@ func makeTreeOfCases(t *testing.T, capability string, isInCI bool) Options {
 	o := Options{Dir: t.TempDir(), Include: []string{"*/yes"}, IsInCI: isInCI}
 	texts := map[string]string{"cap": capability, "own-cap": capability, "swap": "b0VIM 9.1"}
 	modes := map[string]fs.FileMode{"644": 0o644, "600": 0o600}
-	written := map[string][]string{}
+	originOf := map[string]sendrule.Origin{"download": sendrule.Written, "change": sendrule.WrittenAsSource}
+	origins := map[string]sendrule.Origin{}
 	for _, c := range listFileCases() {
 		file := filepath.Join(o.Dir, c.name())
 		uploadtest.WriteFiles(t, o.Dir, cmp.Or(texts[c.content], "text"), c.name())
 		testenv.Must(t, os.Chmod(file, modes[c.mode]))
-		written[c.written] = append(written[c.written], c.name())
+		if origin, isWritten := originOf[c.written]; isWritten {
+			origins[c.name()] = origin
+		}
 		if c.content == "secret" || c.content == "own-cap" {
 			o.SecretFiles = append(o.SecretFiles, file)
 		}
 	}
 	runScript(t, o.Dir, `git init -q; echo /ignored >.gitignore; git add .gitignore tracked; git init -q nested; git -C nested add .`)
 	testenv.Must(t, tree.ChangeStillIgnored(t.Context(), o.Dir, tree.NameSet{tree.HeldInAdvance("held"): true}))
-	if isInCI {
-		testenv.Must(t, sendrule.RecordWritten(t.Context(), o.Dir, written["download"]))
-		testenv.Must(t, sendrule.RecordWritten(t.Context(), o.Dir, written["change"]))
-	}
+	testenv.Must(t, sendrule.RecordWritten(t.Context(), o.Dir, origins, isInCI))
 	return o
-}
-
-func runScript(t *testing.T, dir, script string) {
-	t.Helper()
-	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
 }
 
 // answers has a word for each file, except those that are left out silently.
@@ -126,9 +116,9 @@ func askRefusingCaller(t *testing.T, dir string, send func(selected func(*bundle
 		return nil
 	}
 	err := send(selected)
-	if refusal, ok := errors.AsType[*DoubtfulError](err); ok {
-		a.addSkipped(refusal.Files)
-		for _, f := range refusal.Files {
+	if refusal, ok := errors.AsType[*bundle.DoubtfulError](err); ok {
+		a.addSkipped(refusal.Selection.Doubtful)
+		for _, f := range refusal.Selection.Doubtful {
 			testenv.Must(t, os.Remove(filepath.Join(dir, f.Name)))
 		}
 		err = send(selected)
