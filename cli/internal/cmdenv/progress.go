@@ -30,7 +30,8 @@ type progressLine struct {
 // WantsProgress reports whether standard error is a terminal that a person watches. It is false in
 // CI, because some CI systems give their steps a terminal and keep every redrawn line in the log.
 func (e *Env) WantsProgress() bool {
-	isCI := e.CI != nil || os.Getenv("CI") != ""
+	// People set JENKINS_URL on their own machines too, so that variable alone does not count.
+	isCI := e.CI != nil || (os.Getenv("CI") != "" && IsInCI(os.Getenv))
 	return TerminalWidth(e.Stderr) > 0 && !isCI && os.Getenv("TERM") != "dumb"
 }
 
