@@ -119,6 +119,11 @@ func ListUntracked(ctx context.Context, repoRoot string) ([]string, error) {
 	return (&gitDir{dir: repoRoot}).runLsFiles(ctx)
 }
 
+// SummarizeUntracked is like ListUntracked, but as in git status, a directory without tracked files stands for its content.
+func SummarizeUntracked(ctx context.Context, repoRoot string) ([]string, error) {
+	return (&gitDir{dir: repoRoot}).runLsFiles(ctx, "--directory")
+}
+
 // listFilesAndStillIgnored calls listFiles, and then reads g.stillIgnored. This order misses no
 // name, because a name is listed before git stops ignoring it.
 func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, isRepoRoot bool, err error) {

@@ -75,6 +75,20 @@ func TestDoubtfulFiles(t *testing.T) {
 			w.expect(step+`weir run -- true`, result{Code: 2, Err: "sub/out " + inCI})
 			w.expect(step+`weir submit --upload . -- true >/dev/null`, result{Err: "job"})
 		},
+		"are listed by directory in CI": func(w *world) {
+			w = w.inNewTree("mkdir src; touch src/a" + commitAll)
+			w.editTree(`umask 022; mkdir -p deps/lib src/gen; touch deps/lib/{1..30} deps/lib/key src/b src/gen/c; chmod 600 deps/lib/key
+				git init -q second; touch second/d; git -C second add d`)
+			const step = "umask 022; export CI=true; "
+			list := "  deps/lib/key " + private + "\n"
+			for _, name := range []string{"deps/", "second/", "src/b", "src/gen/"} {
+				list += "  " + name + " " + inCI + "\n"
+			}
+			w.expect(step+`weir run -- true`, result{Code: 2, Err: "may hold secrets:\n" + list + "Add what"})
+			w.expect(step+`weir run --dry-run 2>/dev/null | grep -E 'owner|earlier step'`, result{Out: list})
+			w.expect(step+`weir run --dry-run -o json=v2 2>/dev/null | grep -o 'earlier step' | wc -l`, result{Out: "33\n"})
+			w.expect(step+`CI=false weir exec --include deps/lib/key -- ls second`, result{Out: "d\n"})
+		},
 		"reach no running shell": func(w *world) {
 			w = w.inNewTree("touch a" + commitAll)
 			s := w.startPipedShell("shell")

@@ -8,7 +8,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
-	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -42,7 +41,7 @@ func (o *Options) showUploadPlan(c *cobra.Command, e *cmdenv.Env, req *pb.Submit
 	if err != nil {
 		return err
 	}
-	if err := out.Print(plan, func(t *ui.Table) { treesync.PrintPlan(t, plan) }); err != nil {
+	if err := out.Print(plan, func(t *ui.Table) { o.files.PrintPlan(c.Context(), t, plan) }); err != nil {
 		return err
 	}
 	e.PrintStatus("dry run: nothing was sent, and no job was submitted")

@@ -1,12 +1,16 @@
 package treesync
 
 import (
+	"context"
 	"fmt"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/sendrule"
@@ -18,8 +22,8 @@ const doubtfulAdvice = "Add what the job does not need to .gitignore, or to .git
 	"Move the file of a secret or of a capability out of the uploaded directory."
 
 // explainDoubtful lists the files for which an upload was refused, and says what to do.
-func (o *FileOptions) explainDoubtful(refusal *bundle.DoubtfulError) error {
-	lines := describeDoubtful(planDoubtful(refusal.Selection.Doubtful))
+func (o *FileOptions) explainDoubtful(ctx context.Context, refusal *bundle.DoubtfulError) error {
+	lines := o.describeDoubtful(ctx, refusal.Selection)
 	if more := len(lines) - maxPlanLines; more > 0 {
 		lines = append(lines[:maxPlanLines], fmt.Sprintf("and %d more", more))
 		if o.Tree != nil {
@@ -41,9 +45,40 @@ func planDoubtful(files []bundle.Skipped) (planned []*pb.DoubtfulFile) {
 	return planned
 }
 
-func describeDoubtful(files []*pb.DoubtfulFile) (lines []string) {
-	for _, f := range files {
+// describeDoubtful returns a line for each doubtful file, or for the untracked directory that it is in.
+func (o *FileOptions) describeDoubtful(ctx context.Context, s *bundle.Selection) (lines []string) {
+	for _, f := range planDoubtful(summarizeDoubtful(ctx, o.Upload, s)) {
 		lines = append(lines, fmt.Sprintf("%s (%s)", f.Name, f.Reason))
 	}
 	return lines
+}
+
+// summarizeDoubtful lists a wholly untracked directory once, as git status does, in place of its files that are
+// doubtful only because of CI. Files with another reason keep their names.
+func summarizeDoubtful(ctx context.Context, treeRoot string, s *bundle.Selection) (summary []bundle.Skipped) {
+	isOnlyUntracked := func(f bundle.Skipped) bool { return f.Reason == sendrule.CIDoubt }
+	if !slices.ContainsFunc(s.Doubtful, isOnlyUntracked) {
+		return s.Doubtful
+	}
+	isUntracked := map[string]bool{}
+	for _, repository := range s.Repositories {
+		// After an error, the files are listed one by one.
+		names, _ := tree.SummarizeUntracked(ctx, filepath.Join(treeRoot, filepath.FromSlash(repository)))
+		for _, name := range names {
+			isUntracked[path.Join(repository, name)] = true
+		}
+	}
+	isListed := map[string]bool{}
+	for _, f := range s.Doubtful {
+		for dir := path.Dir(f.Name); isOnlyUntracked(f) && dir != "."; dir = path.Dir(dir) {
+			if isUntracked[dir] {
+				f.Name = dir + "/"
+			}
+		}
+		if !isListed[f.Name] {
+			isListed[f.Name] = true
+			summary = append(summary, f)
+		}
+	}
+	return summary
 }

@@ -2,6 +2,7 @@ package treesync
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,8 +19,8 @@ const (
 	maxPlanTags     = 3
 )
 
-// PrintPlan prints the summary of a plan. It never shortens or breaks the name of a file.
-func PrintPlan(t *ui.Table, plan *pb.UploadPlan) {
+// PrintPlan prints the summary of the plan from PlanUpload. It never shortens or breaks the name of a file.
+func (o *FileOptions) PrintPlan(ctx context.Context, t *ui.Table, plan *pb.UploadPlan) {
 	t.Line("The job would get %s, %s.", ui.Count(len(plan.Files), "file", "files"), ui.Size(plan.Bytes))
 	bySize := slices.SortedStableFunc(slices.Values(plan.Files), func(a, b *pb.PlannedFile) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	printList(t, "Largest:", describeFiles(bySize[:min(len(bySize), maxLargestFiles)]))
@@ -46,7 +47,7 @@ func PrintPlan(t *ui.Table, plan *pb.UploadPlan) {
 	}
 	if len(plan.Doubtful) > 0 {
 		t.Line("")
-		printList(t, "A real run would stop, because these untracked files may hold secrets:", describeDoubtful(plan.Doubtful))
+		printList(t, "A real run would stop, because these untracked files may hold secrets:", o.describeDoubtful(ctx, o.sent.Preview.Selection))
 		t.Line("%s", doubtfulAdvice)
 	}
 }
