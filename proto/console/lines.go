@@ -4,7 +4,11 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -15,6 +19,10 @@ const (
 	// HeldLineNoticeDelay is how long a line waits for edits before weir tells the user, and before Ctrl-C
 	// drops the line.
 	HeldLineNoticeDelay = time.Second
+	// A line that is blocked by an obstacle pauses between two checks: for obstaclePauseFactor times as long as a check
+	// takes, and at least minObstaclePause.
+	minObstaclePause    = 250 * time.Millisecond
+	obstaclePauseFactor = 5
 	// maxHeldBytes limits what is read ahead while a line waits.
 	maxHeldBytes = 1 << 20
 )
@@ -29,9 +37,17 @@ type LineGate struct {
 	Announce func()                // is called when a line has waited for HeldLineNoticeDelay; may be nil
 	HasKeys  bool                  // the input is a terminal's, so Ctrl-C drops a line that has waited that long
 
+	// FindObstacle is set for a shell. It returns why a line must not run although Deliver has returned, or "". The
+	// line waits until the result is "".
+	FindObstacle func(context.Context) string
+	// ReportObstacle is called when an obstacle has lasted for HeldLineNoticeDelay, and when it changes. Without HasKeys
+	// nobody is there to remove it, so ReportObstacle must end the process, and the line never runs.
+	ReportObstacle func(obstacle string)
+
 	reading  chan inputChunk // gets the result of readAhead; nil if no such read is under way
 	released []byte          // input that Read may return now
 	held     []byte          // input after released, which may have to wait for edits
+	isInLine bool            // Read has returned the text of a line, but not its end
 	err      error           // of From; Read returns the error after all held input
 }
 
@@ -47,11 +63,13 @@ func (g *LineGate) Read(p []byte) (int, error) {
 			continue
 		}
 		lineEnd := bytes.IndexAny(g.held, lineEnds)
+		// A shell would run the text of a blocked line if its input then ended.
+		holdsText := g.FindObstacle != nil && !g.HasKeys
 		switch {
 		case lineEnd < 0 && g.err == nil:
 			g.released = g.held
 			g.held = nil
-		case lineEnd > 0: // the line's text goes first, so that the terminal echoes it during the wait
+		case lineEnd > 0 && !holdsText: // the line's text goes first, so that the terminal echoes it during the wait
 			g.released = g.held[:lineEnd]
 			g.held = g.held[lineEnd:]
 		case !g.awaitDelivery():
@@ -62,6 +80,9 @@ func (g *LineGate) Read(p []byte) (int, error) {
 	}
 	n := copy(p, g.released)
 	g.released = g.released[n:]
+	if n > 0 {
+		g.isInLine = strings.IndexByte(lineEnds, p[n-1]) < 0
+	}
 	return n, nil
 }
 
@@ -100,10 +121,17 @@ func (g *LineGate) readAhead() <-chan inputChunk {
 // command has ended.
 func (g *LineGate) awaitDelivery() bool {
 	covered := len(g.held)
+	hasLine := covered > 0 || g.isInLine // otherwise only the end of the input waits
+	waiting, endWait := context.WithCancel(g.Context)
+	defer endWait()
+	var isBlocked atomic.Bool
 	delivered := make(chan struct{})
 	go func() { // Deliver returns when the context ends
 		defer close(delivered)
 		g.Deliver(g.Context)
+		if hasLine && g.FindObstacle != nil {
+			g.awaitNoObstacle(waiting, &isBlocked)
+		}
 	}()
 	late := time.After(HeldLineNoticeDelay)
 	for mayDrop := false; ; {
@@ -114,7 +142,7 @@ func (g *LineGate) awaitDelivery() bool {
 			return g.Context.Err() == nil
 		case <-late:
 			mayDrop = g.HasKeys
-			if g.Announce != nil {
+			if g.Announce != nil && !isBlocked.Load() {
 				g.Announce()
 			}
 		case c := <-g.readAhead():
@@ -129,4 +157,37 @@ func (g *LineGate) awaitDelivery() bool {
 			return true
 		}
 	}
+}
+
+// awaitNoObstacle returns when there is no obstacle, or waiting ends. It sets isBlocked once it has found one. An
+// obstacle that goes away at once, such as the temporary file of a save, is not reported.
+func (g *LineGate) awaitNoObstacle(waiting context.Context, isBlocked *atomic.Bool) {
+	reportAt := time.Now().Add(HeldLineNoticeDelay)
+	reported := ""
+	for {
+		checkedAt := time.Now()
+		obstacle := g.FindObstacle(g.Context) // not waiting, whose end would break a delivery off
+		if obstacle == "" || waiting.Err() != nil {
+			return
+		}
+		isBlocked.Store(true)
+		if obstacle != reported && !checkedAt.Before(reportAt) {
+			reported = obstacle
+			g.ReportObstacle(obstacle)
+			if !g.HasKeys {
+				<-waiting.Done()
+			}
+		}
+		if retry.Sleep(waiting, max(minObstaclePause, obstaclePauseFactor*time.Since(checkedAt))) != nil {
+			return
+		}
+	}
+}
+
+// DescribeObstacle tells the user what an obstacle means for the line.
+func DescribeObstacle(obstacle string, hasKeys bool) string {
+	if hasKeys {
+		return "your line waits, since " + obstacle + "; Ctrl-C drops the line"
+	}
+	return "a line did not run, since " + obstacle
 }

@@ -834,9 +834,11 @@ func (x *Prompt) GetNotes() []string {
 // EditsDelivered answers EditReceipt.request. It says that all edits saved before that request have
 // been delivered, unless a warning says otherwise.
 type EditsDelivered struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Request       uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"` // the request that is answered, along with all earlier requests
-	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Request  uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"` // the request that is answered, along with all earlier requests
+	Warnings []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// If set, why a shell's line must not run yet: the job lacks a new file that may hold a secret.
+	Obstacle      string `protobuf:"bytes,3,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +885,13 @@ func (x *EditsDelivered) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *EditsDelivered) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
 }
 
 // EditReceipt confirms that a workspace has applied a TreeEdit, except for the refused paths. The
@@ -1563,10 +1572,11 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\x06Prompt\x12\x1f\n" +
 	"\vhas_changes\x18\x01 \x01(\bR\n" +
 	"hasChanges\x12\x14\n" +
-	"\x05notes\x18\x02 \x03(\tR\x05notes\"F\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\"b\n" +
 	"\x0eEditsDelivered\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xd9\x01\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x1a\n" +
+	"\bobstacle\x18\x03 \x01(\tR\bobstacle\"\xd9\x01\n" +
 	"\vEditReceipt\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.weir.v1.RefusedEditR\arefused\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +

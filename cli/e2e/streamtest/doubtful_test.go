@@ -2,7 +2,11 @@
 
 package streamtest
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 func TestDoubtfulFiles(t *testing.T) {
 	t.Parallel()
@@ -89,9 +93,44 @@ func TestDoubtfulFiles(t *testing.T) {
 			w.expect(step+`weir run --dry-run -o json=v2 2>/dev/null | grep -o 'earlier step' | wc -l`, result{Out: "33\n"})
 			w.expect(step+`CI=false weir exec --include deps/lib/key -- ls second`, result{Out: "d\n"})
 		},
-		"reach no running shell": func(w *world) {
+		"hold a line at a terminal": func(w *world) {
 			w = w.inNewTree("touch a" + commitAll)
-			s := w.startPipedShell("shell")
+			first := w.startOnTerminal(w.Binary, "shell")
+			first.typeAndAwait("echo ready$((1+1))\n", "ready2")
+			second := w.startOnTerminal(w.Binary, "shell", fmt.Sprint(w.findLastJob().Id))
+			second.typeAndAwait("echo ready$((1+1))\n", "ready2")
+			for i, t := range []*terminal{first, second} {
+				name := fmt.Sprint("test", i)
+				w.editTree("umask 077; echo hush >" + name)
+				t.typeAndAwait("touch dropped\n", "your line waits, since the worker lacks "+name)
+				t.typeAndAwait("\x03", "^C")
+				t.typeAndAwait("cat "+name+"\n", "your line waits, since the worker lacks "+name)
+				w.editTree("chmod 644 " + name)
+				t.typeAndAwait("", "hush")
+			}
+			second.typeAndAwait("exit\n", "")
+			second.expectExit(0)
+			first.typeAndAwait("test ! -e dropped; exit\n", "")
+			first.expectExit(0)
+		},
+		"end a shell without a terminal": func(w *world) {
+			w = w.inNewTree("touch a" + commitAll)
+			first := w.startPipedShell("shell")
+			second := w.startPipedShell("shell", fmt.Sprint(w.findLastJob().Id))
+			w.editTree("umask 077; echo hush >key")
+			for _, s := range []*pipedShell{second, first} {
+				_, err := fmt.Fprintf(s.lines, "touch %s/ran\n", w.shared)
+				w.Must(err)
+				w.Must(s.lines.Close())
+				if code := awaitExitCode(s.cmd); code == 0 || !strings.Contains(s.errs.String(), "a line did not run, since the worker lacks key") {
+					w.Errorf("exit code %d and %q", code, &s.errs)
+				}
+			}
+			w.editTree("test ! -e $SHARED/ran")
+		},
+		"reach no running command": func(w *world) {
+			w = w.inNewTree("touch a" + commitAll)
+			s := w.startLiveShell()
 			w.editTree("touch later; (umask 077; echo hush >key)")
 			s.expectLine("ls", "a\nlater\n")
 			w.editTree("cat $WEIR_CAPABILITY >later")

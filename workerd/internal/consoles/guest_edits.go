@@ -44,9 +44,9 @@ func (d *deliveryRequests) noteAnswer(answer *pb.EditsDelivered) {
 	d.answered = make(chan struct{})
 }
 
-// requestDelivery asks the client to deliver its edits, and returns the warnings in its answer. It
+// requestDelivery asks the client to deliver its edits, and returns its answer. It
 // returns nil if ctx ends first.
-func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
+func (d *deliveryRequests) requestDelivery(ctx context.Context) *pb.EditsDelivered {
 	d.mu.Lock()
 	d.count++
 	request := d.count
@@ -63,7 +63,7 @@ func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
 		answered := d.answered
 		d.mu.Unlock()
 		if answer.GetRequest() >= request {
-			return answer.Warnings
+			return answer
 		}
 		select {
 		case <-answered:
@@ -80,18 +80,21 @@ type editWaiter struct {
 	requests *deliveryRequests
 	isShell  bool
 
-	mu         sync.Mutex
-	warnedAt   map[string]time.Time // when each warning of the last answer was last shown
-	shownBytes int
+	mu          sync.Mutex
+	warnedAt    map[string]time.Time // when each warning of the last answer was last shown
+	shownBytes  int
+	hasObstacle bool // the last answer has named one
 }
 
 func (w *editWaiter) awaitEdits(ctx context.Context) {
-	warnings := w.requests.requestDelivery(ctx)
+	answer := w.requests.requestDelivery(ctx)
+	warnings := answer.GetWarnings()
 	if difference := w.requests.compare(); difference != "" {
 		warnings = append([]string{difference}, warnings...)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.hasObstacle = answer.GetObstacle() != ""
 	warnedAt := map[string]time.Time{}
 	for _, line := range warnings {
 		warnedAt[line] = w.warnedAt[line]
@@ -136,7 +139,29 @@ func (w *editWaiter) holdLines(ctx context.Context, input io.Reader) io.Reader {
 	if gate.HasKeys {
 		gate.Announce = func() { w.announceWait("your line", "; Ctrl-C drops it") }
 	}
+	if w.isShell {
+		gate.FindObstacle = w.findObstacle
+		gate.ReportObstacle = w.reportObstacle
+	}
 	return gate
+}
+
+// findObstacle asks the client again if its answer to awaitEdits has named an obstacle.
+func (w *editWaiter) findObstacle(ctx context.Context) string {
+	w.mu.Lock()
+	hasObstacle := w.hasObstacle
+	w.mu.Unlock()
+	if !hasObstacle {
+		return ""
+	}
+	return w.requests.requestDelivery(ctx).GetObstacle()
+}
+
+func (w *editWaiter) reportObstacle(obstacle string) {
+	w.guest.showNotice(console.DescribeObstacle(obstacle, w.guest.hasTerminal))
+	if !w.guest.hasTerminal {
+		w.guest.hangUp("a line could not run")
+	}
 }
 
 func (w *editWaiter) announceWait(what, wayOut string) {

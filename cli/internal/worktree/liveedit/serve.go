@@ -65,12 +65,12 @@ func (f *Follower) Serve(ctx context.Context) {
 
 func (f *Follower) answerRequest(ctx context.Context, request uint64) {
 	defer f.beginTurn(ctx)()
-	f.deliverEdits(ctx, true)
+	obstacle := f.deliverAndFindObstacle(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 	refused := f.listRefused(func(r *refusal) bool { return r.kind == toldAtEachLine })
-	answer := &pb.EditsDelivered{Request: request}
+	answer := &pb.EditsDelivered{Request: request, Obstacle: strings.ToValidUTF8(obstacle, "?")}
 	for _, line := range f.options.Describe(f.failure, refused) {
 		answer.Warnings = append(answer.Warnings, strings.ToValidUTF8(line, "?"))
 	}
