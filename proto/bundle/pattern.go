@@ -183,6 +183,21 @@ func Filter(entries []Entry, patterns []string) (selected []Entry, unmatched []s
 	return selected, listUnmatched(set.include), nil
 }
 
+// MatchEntries returns the entries that Match may have selected with these patterns: those that match, and the
+// directories in which something could.
+func MatchEntries(entries []Entry, patterns []string) (matched []Entry, err error) {
+	set, err := parsePatterns(patterns)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if isSelected, isSearched := set.classify(e.Name); isSelected || (isSearched && e.Type == Dir) {
+			matched = append(matched, e)
+		}
+	}
+	return matched, nil
+}
+
 // Selects reports whether the patterns of a job's artifacts select a name. Invalid patterns select nothing.
 func Selects(patterns []string, name string) bool {
 	set, err := parsePatterns(patterns)

@@ -76,6 +76,10 @@ func TestDockerJobs(t *testing.T) {
 		t.Errorf("two pushes are not reported:\n%s", a.Err)
 	}
 
+	out := w.Path("download")
+	w.checkDownloaded(build("FROM scratch\nCOPY README /out/\n", "--repo", r.url(), "--commit", r.commit, "--platform", "linux/amd64,linux/arm64",
+		"--artifact", "/*/out", "--download", out).wait(), out, "linux_amd64/out/README linux_arm64/out/README")
+
 	w.checkImageFromCI(ci, registry+"/team/app:ci")
 
 	w.checkRefused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")

@@ -3,6 +3,7 @@
 package processtest
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +52,11 @@ func TestOBuilderJobs(t *testing.T) {
 		}
 	}
 
+	// The relative exclusion does not apply to what the absolute pattern selects.
+	out := w.Path("download")
+	w.checkDownloaded(build(`(workdir /src) (run (shell "mkdir /out; touch /out/app log; ln -s app /out/link"))`,
+		"--artifact", "/out", "--artifact", "log", "--artifact", "!out", "--download", out).wait(), out, "log out/app out/link")
+
 	a := build(`(run (shell "df -k /dev/shm; exit 9"))`, "--shm-size", "256MiB", "--pull").wait()
 	w.checkRefused(a, 1, "failed (exit code 9)", `line 2, column 1: (run (shell "df -k /dev/shm; exit 9"))`)
 	w.checkOutputHas(a, " (resolved just now)\n---> using")
@@ -66,5 +72,20 @@ func TestOBuilderJobs(t *testing.T) {
 	left, err := os.ReadDir(filepath.Join(w.WorkerDir("builder"), "state", "obuilder", "sandbox", "state"))
 	if err != nil || len(left) != 0 {
 		t.Errorf("containers are left: %v, %v", left, err)
+	}
+}
+
+// checkDownloaded checks that a command has succeeded, and the names of all files and links in dir.
+func (w *world) checkDownloaded(a answer, dir, want string) {
+	w.Helper()
+	var names []string
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			names = append(names, name)
+		}
+		return err
+	})
+	if a.Code != 0 || err != nil || strings.Join(names, " ") != want {
+		w.Errorf("exit code %d, downloaded %q (%v), want %s\n%s%s", a.Code, names, err, want, a.Err, a.Out)
 	}
 }
