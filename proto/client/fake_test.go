@@ -36,6 +36,7 @@ type fakeNode struct {
 	create  func() error
 	members func() []*pb.Member
 	workers []*pb.Worker
+	files   pb.FileServiceServer // may be nil
 
 	roundTrip time.Duration // simulated latency, used by placedClient
 }
@@ -136,6 +137,9 @@ func (c *cluster) serve(t *testing.T, n *fakeNode) {
 	pb.RegisterJobServiceServer(n.server, n)
 	pb.RegisterMembershipServer(n.server, n)
 	pb.RegisterAdminServiceServer(n.server, fakeAdmin{node: n})
+	if n.files != nil {
+		pb.RegisterFileServiceServer(n.server, n.files)
+	}
 	done := make(chan error, 1)
 	go func() { done <- n.server.Serve(l) }()
 	t.Cleanup(func() { n.server.Stop(); testenv.Receive(t, done) })

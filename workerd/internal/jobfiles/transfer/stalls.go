@@ -119,7 +119,8 @@ func (s *StallWatch) restartIfSlow(ctx context.Context, try func(context.Context
 	return try(ctx)
 }
 
-// NotePieceStored is called whenever a node or the bucket has acknowledged a piece of any upload.
+// NotePieceStored is called whenever a node or the bucket has acknowledged a piece of any upload but a small
+// one: see client.Options.PieceStored.
 func (s *StallWatch) NotePieceStored() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,7 +131,7 @@ func (s *StallWatch) NotePieceStored() {
 	}
 }
 
-// countInterval adds one stallCheckInterval to an upload's stall, and ends all uploads at the limit.
+// countInterval adds one stallCheckInterval to an upload's stall, and ends the stalled uploads at the limit.
 func (s *StallWatch) countInterval(upload *watchedUpload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,7 +152,9 @@ func (s *StallWatch) countInterval(upload *watchedUpload) {
 	if upload.stalled >= limit && upload.share >= stallLimit {
 		cause := &outage.Error{Service: storeService, Err: errNoPieceStored, After: upload.stalled}
 		for _, each := range s.uploads {
-			each.giveUp(cause)
+			if each.stalled >= stallWarningDelay { // One that has just begun may be small enough for the link.
+				each.giveUp(cause)
+			}
 		}
 	}
 }

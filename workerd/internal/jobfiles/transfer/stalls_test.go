@@ -34,6 +34,7 @@ func TestUploadsThatStoreNothingEnd(t *testing.T) {
 		"one":              {uploads: []span{{0, never}}, wantEnd: 30, wantWarnings: 1},
 		"three":            {uploads: []span{{0, never}, {0, never}, {0, never}}, wantEnd: 90, wantWarnings: 1},
 		"another joins":    {uploads: []span{{0, never}, {29, never}}, wantEnd: 60, wantWarnings: 1},
+		"a late one stays": {uploads: []span{{0, never}, {29, 60}, {59, 62}}, wantEnd: 60, wantWarnings: 1},
 		"another leaves":   {uploads: []span{{0, never}, {0, 50}}, wantEnd: 55, wantWarnings: 1},
 		"after a pause":    {uploads: []span{{0, 29}, {100, never}}, wantEnd: 130, wantWarnings: 2},
 		"without a leader": {uploads: []span{{0, never}}, noLeader: span{2, 302}, wantEnd: 330, wantWarnings: 1},
