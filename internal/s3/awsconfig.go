@@ -42,7 +42,7 @@ func loadAWSConfig() (awsConfig, error) {
 	}
 	parsed, err := ini.LoadSources(ini.LoadOptions{
 		AllowNestedValues: true, InsensitiveKeys: true, IgnoreInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true,
-	}, text)
+	}, unindentKeys(string(text)))
 	if err != nil { // The parser's error quotes the line, which may hold a key.
 		return c, fmt.Errorf("read the AWS settings in %s: a line is malformed; look for a missing ] or closing quote", file)
 	}
@@ -60,6 +60,28 @@ func loadAWSConfig() (awsConfig, error) {
 		}
 	}
 	return c, nil
+}
+
+// unindentKeys leaves only the nested lines indented. For AWS's tools, those are the lines that are deeper than a
+// key without a value before them. The parser would take every indented line after such a key as nested.
+func unindentKeys(text string) (result []byte) {
+	hasParent := false
+	parentDepth := 0
+	for line := range strings.Lines(text) {
+		content := strings.TrimLeft(line, " \t")
+		depth := len(line) - len(content)
+		switch {
+		case strings.TrimSpace(content) == "", content[0] == '#', content[0] == ';':
+		case hasParent && depth > parentDepth:
+			result = append(result, line...)
+		default:
+			result = append(result, content...)
+			delimiter := strings.IndexAny(content, "=:")
+			hasParent = delimiter >= 0 && strings.TrimSpace(content[delimiter+1:]) == ""
+			parentDepth = depth
+		}
+	}
+	return result
 }
 
 func (c awsConfig) profileValue(key string) string { return c.values[c.profile+"/"+key] }

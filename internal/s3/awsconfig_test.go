@@ -24,6 +24,22 @@ sts =
 s3 =
   # endpoint_url = https://old.example.org
   endpoint_url = https://s3.example.org:9000
+[profile indented]
+  cli_pager =
+# a comment ends nothing
+    region = nested-1
+
+  endpoint_url = https://indented.example.org
+  output =
+ region = eu-west-2
+ cli_pager =
+ [profile indented.local]
+	services = indented
+[services indented]
+	sts =
+		endpoint_url = https://sts.example.org
+	s3 =
+		endpoint_url = https://s3.example.org:9001
 `
 	file := filepath.Join(t.TempDir(), "config")
 	testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
@@ -35,6 +51,8 @@ s3 =
 		{"", "eu-west-1", ""},
 		{"ci", "", "https://example.org/a#b"},
 		{"ci.local", "", "https://s3.example.org:9000"},
+		{"indented", "eu-west-2", "https://indented.example.org"},
+		{"indented.local", "", "https://s3.example.org:9001"},
 	} {
 		t.Setenv("AWS_PROFILE", c.profile)
 		config, err := loadAWSConfig()
