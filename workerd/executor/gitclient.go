@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/internal/git/gitlogin"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
@@ -38,6 +39,9 @@ func (t Task) SecretVariables() (env []string, _ error) {
 		value, isSecret := t.Secrets[name]
 		if !isSecret || slices.Contains(value, 0) {
 			return nil, jobfault.Failed("the variable %.130q needs a secret of that name without a zero byte", name)
+		}
+		if err := jobkind.CheckSecretVariable(t.Spec, name, string(value)); err != nil {
+			return nil, jobfault.Failed("%s", err)
 		}
 		env = append(env, name+"="+string(value))
 	}

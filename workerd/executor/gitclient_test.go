@@ -30,3 +30,14 @@ func TestGitCredentialsAreMaskedAndKeptFromTheBuild(t *testing.T) {
 		t.Errorf("%v, %v, log %q", o, err, log.String())
 	}
 }
+
+func TestSecretVariableOfAContainerMustBeUTF8(t *testing.T) {
+	task := Task{Spec: &pb.JobSpec{SecretEnv: []string{"A"}, Kind: &pb.JobSpec_Command{}}, Secrets: map[string][]byte{"A": []byte("p\xe4ss")}}
+	if env, err := task.SecretVariables(); err != nil || env[0] != "A=p\xe4ss" {
+		t.Errorf("a host job gets %q, %v", env, err)
+	}
+	task.Spec.Kind = &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{}}
+	if env, err := task.SecretVariables(); err == nil {
+		t.Errorf("a container gets %q", env)
+	}
+}

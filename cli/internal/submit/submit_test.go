@@ -3,6 +3,7 @@ package submit
 import (
 	"context"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -56,5 +57,22 @@ func TestInterruptedSubmitSaysCancelledOnlyIfItIs(t *testing.T) {
 		if code := cmdenv.ExitCode(err); code != c.wantCode || !strings.Contains(cmdenv.ErrorMessage(err), c.wantText) {
 			t.Errorf("Cancel answers %v: exit code %d and %q, want %d and %q", c.answer, code, err, c.wantCode, c.wantText)
 		}
+	}
+}
+
+func TestSecretEnvOfAContainerMustBeUTF8(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("variables are UTF-16 here")
+	}
+	var o Options
+	o.secrets.Variables = []string{"PASSWORD"}
+	container := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Command: &pb.CommandJob{}}}}
+	t.Setenv("PASSWORD", "hunter2-\u00e4")
+	testenv.Must(t, o.addSecretEnv(container))
+	t.Setenv("PASSWORD", "hunter2-\xe4")
+	testenv.Must(t, o.addSecretEnv(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{}}}))
+	err := o.addSecretEnv(container)
+	if cmdenv.ExitCode(err) != cmdenv.ExitUsage || !strings.Contains(err.Error(), "use --secret,") || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("want a usage error that names --secret, but not the value; got %v", err)
 	}
 }
