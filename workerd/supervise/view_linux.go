@@ -99,9 +99,31 @@ func set32BitPersonality() error {
 	return nil
 }
 
+// readIPCLimits returns the limits of the calling thread's IPC namespace, by the names of their files.
+func readIPCLimits() map[string][]byte {
+	files, _ := filepath.Glob("/proc/sys/fs/mqueue/*") // the pattern is valid
+	for _, name := range []string{"msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax", "shmmni"} {
+		files = append(files, "/proc/sys/kernel/"+name)
+	}
+	limits := map[string][]byte{}
+	for _, file := range files {
+		if value, err := os.ReadFile(file); err == nil {
+			limits[file] = value
+		}
+	}
+	return limits
+}
+
+// separateIPC gives the calling thread its own IPC objects and session keyring.
 func separateIPC() error {
+	machineLimits := readIPCLimits()
 	if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
 		return fmt.Errorf("make an IPC namespace: %w", err)
+	}
+	// A new namespace has the kernel's default limits. An ordinary user's worker may not change them, and
+	// its jobs must still run.
+	for file, value := range machineLimits {
+		_ = os.WriteFile(file, value, 0)
 	}
 	if _, err := os.Stat("/dev/mqueue"); err == nil {
 		// Mount /dev/mqueue again, because it shows the queues of the namespace that mounted it.
