@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-
-	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
 // HostMount is a file or directory of the worker's machine that all containers can read.
@@ -62,37 +60,15 @@ type HostMounts struct {
 	RefusesSockets bool
 
 	searched sync.Map // directories that had no socket; a large one is too slow to search for each job
+
+	mu       sync.Mutex
+	current  *mountCheck // nil unless one is under way
+	previous error       // the result of the last check that has ended
 }
 
-// Check returns an error for each mount that is refused. A missing path is not refused, since its disk may
-// be mounted later.
-func (h *HostMounts) Check() error {
-	var errs []error
-	for _, m := range h.List {
-		if _, err := h.resolveSource(m); !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err)
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// listBinds returns the mounts for a container, or an error if one is missing or refused.
-func (h *HostMounts) listBinds() (binds []container.Bind, _ error) {
-	if h == nil {
-		return nil, nil
-	}
-	for _, m := range h.List {
-		source, err := h.resolveSource(m)
-		if err != nil {
-			return nil, err
-		}
-		binds = append(binds, container.Bind{Source: source, Target: m.Target, IsOperators: true})
-	}
-	return binds, nil
-}
-
-// resolveSource returns a mount's path without symbolic links, if the rules allow it.
-func (h *HostMounts) resolveSource(m HostMount) (string, error) {
+// resolveSource returns a mount's path without symbolic links, if the rules allow it. It calls noteProgress for each
+// file of a search.
+func (h *HostMounts) resolveSource(m HostMount, noteProgress func()) (string, error) {
 	source := resolveLinks(m.Source)
 	for path, what := range h.Private {
 		if arePathsNested(source, resolveLinks(path)) {
@@ -109,7 +85,7 @@ func (h *HostMounts) resolveSource(m HostMount) (string, error) {
 	if _, isSearched := h.searched.Load(source); !h.RefusesSockets || (isSearched && info.IsDir()) {
 		return source, nil
 	}
-	if err := refuseSockets(source); err != nil {
+	if err := refuseSockets(source, noteProgress); err != nil {
 		return "", fmt.Errorf("--container-mount %s: %w", m.Source, err)
 	}
 	if info.IsDir() {
@@ -129,8 +105,9 @@ func resolveLinks(path string) string {
 	return path
 }
 
-func refuseSockets(root string) error {
+func refuseSockets(root string, noteProgress func()) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		noteProgress()
 		if errors.Is(err, fs.ErrNotExist) { // it was removed during the search
 			return nil
 		}
@@ -139,12 +116,4 @@ func refuseSockets(root string) error {
 		}
 		return err
 	})
-}
-
-// Unready implements executor.Dependent.
-func (e *Executor) Unready() string {
-	if _, err := e.cfg.HostMounts.listBinds(); err != nil {
-		return err.Error()
-	}
-	return ""
 }
