@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -44,7 +43,7 @@ func (s *Source) openLogin(r *Request) (closeLogin func(), err error) {
 	}
 	r.login = &jobLogin{url: r.URL, file: filepath.Join(dir, "login")}
 	return func() {
-		if err := os.RemoveAll(dir); err != nil {
+		if err := area.Remove(dir); err != nil {
 			s.log.Error("could not remove a job's git credentials from memory", "dir", dir, "error", err)
 		}
 		area.Close()

@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
@@ -23,8 +24,12 @@ const BaseDir = "/dev/shm"
 // Area is one worker's directory for secrets. The worker holds a lock on a file next to it while it
 // runs.
 type Area struct {
-	dir    string
+	dir string
+
+	mu     sync.Mutex
 	unlock func()
+	root   *os.Root // the directory that was made, whatever has its name now; all writes go through it
+	hiders int      // see BeginHiding
 }
 
 // Open makes or empties the area of the worker with this work directory, and removes the areas
@@ -41,12 +46,9 @@ func Open(workDir string) (*Area, error) {
 }
 
 func openArea(base, workDir string) (*Area, error) {
-	inMemory, err := osfile.IsInMemory(base)
+	err := checkInMemory(base)
 	if err != nil {
-		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
-	}
-	if !inMemory {
-		return nil, fmt.Errorf("%s is not an in-memory file system: mount a tmpfs there", base)
+		return nil, err
 	}
 	h := fnv.New64a()
 	h.Write([]byte(workDir))
@@ -63,6 +65,17 @@ func openArea(base, workDir string) (*Area, error) {
 	}
 	removeDeadAreas(ctx, prefix)
 	return a, nil
+}
+
+func checkInMemory(base string) error {
+	inMemory, err := osfile.IsInMemory(base)
+	if err != nil {
+		return &os.PathError{Op: "look at", Path: base, Err: err}
+	}
+	if !inMemory {
+		return fmt.Errorf("%s is not an in-memory file system: mount a tmpfs there", base)
+	}
+	return nil
 }
 
 const (
@@ -105,7 +118,18 @@ func (a *Area) makeEmptyDir() error {
 			return err
 		}
 	}
-	return os.Chmod(a.dir, 0o711) // jobs can traverse it but not list it
+	if err := os.Chmod(a.dir, 0o711); err != nil { // jobs can traverse it but not list it
+		return err
+	}
+	root, err := os.OpenRoot(a.dir)
+	if err != nil {
+		return err
+	}
+	if a.root != nil {
+		a.root.Close()
+	}
+	a.root = root
+	return nil
 }
 
 // checkOwner refuses a directory or link that another user may have put there.
@@ -125,7 +149,10 @@ func (a *Area) checkOwner() error {
 
 // Close removes the area if it is empty.
 func (a *Area) Close() {
-	if os.Remove(a.dir) == nil { // If the directory is not empty, the next Open of any worker removes it.
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	defer a.root.Close()
+	if a.isInPlace() && os.Remove(a.dir) == nil { // If the directory is not empty, the next Open of any worker removes it.
 		_ = os.Remove(a.dir + lockSuffix)
 	}
 	a.unlock()
@@ -135,38 +162,76 @@ func (a *Area) Close() {
 func (a *Area) Dir() string { return a.dir }
 
 // Make writes an attempt's secrets to files named by their ids. Only user can read them; nil is
-// the worker's own user. The caller removes the directory.
+// the worker's own user. The caller must call Remove for the directory.
 func (a *Area) Make(lease uint64, secrets map[string][]byte, user *supervise.User) (string, error) {
-	dir := filepath.Join(a.dir, strconv.FormatUint(lease, 10))
-	err := os.Mkdir(dir, 0o700)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := a.restoreLocked(); err != nil {
+		return "", err
+	}
+	name := strconv.FormatUint(lease, 10)
+	err := a.root.Mkdir(name, 0o700)
 	if err == nil {
-		err = writeSecrets(dir, secrets, user)
+		err = a.writeSecrets(name, secrets, user)
 	}
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("write the job's secrets: %w", err), os.RemoveAll(dir))
+		return "", errors.Join(fmt.Errorf("write the job's secrets: %w", err), a.root.RemoveAll(name))
 	}
-	return dir, nil
+	return filepath.Join(a.dir, name), nil
 }
 
-func writeSecrets(dir string, secrets map[string][]byte, user *supervise.User) error {
+func (a *Area) writeSecrets(dir string, secrets map[string][]byte, user *supervise.User) error {
 	for id, value := range secrets {
 		if !filepath.IsLocal(id) || filepath.Base(id) != id {
 			return &fs.PathError{Op: "write", Path: id, Err: fs.ErrInvalid}
 		}
 		file := filepath.Join(dir, id)
-		if err := os.WriteFile(file, value, 0o400); err != nil {
+		if err := a.root.WriteFile(file, value, 0o400); err != nil {
 			return err
 		}
-		if err := chownToUser(file, user); err != nil {
+		if err := a.chownToUser(file, user); err != nil {
 			return err
 		}
 	}
-	return chownToUser(dir, user)
+	return a.chownToUser(dir, user)
 }
 
-func chownToUser(path string, user *supervise.User) error {
+func (a *Area) chownToUser(name string, user *supervise.User) error {
 	if user == nil {
 		return nil
 	}
-	return os.Lchown(path, int(user.UID), int(user.GID))
+	return a.root.Lchown(name, int(user.UID), int(user.GID))
+}
+
+// WriteFile writes or replaces a file of the worker's own user below a directory that Make has returned.
+// It makes missing directories.
+func (a *Area) WriteFile(path string, data []byte) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := a.restoreLocked(); err != nil {
+		return err
+	}
+	name, err := filepath.Rel(a.dir, path)
+	if err != nil {
+		return err
+	}
+	if err := a.root.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		return err
+	}
+	return a.root.WriteFile(name, data, 0o600)
+}
+
+// Remove removes a directory that Make has returned.
+func (a *Area) Remove(dir string) error {
+	a.mu.Lock()
+	root, err := a.root.OpenRoot(".") // A job may have left many files, so do not hold the lock meanwhile.
+	a.mu.Unlock()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return root.RemoveAll(filepath.Base(dir))
 }

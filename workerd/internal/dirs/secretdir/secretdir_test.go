@@ -3,12 +3,14 @@
 package secretdir
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -116,4 +118,67 @@ func TestOpenRemovesAreasOfDeadWorkers(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(lives.dir, "7", "token")); err != nil {
 		t.Errorf("a secret of a worker that lives: %v", err)
 	}
+}
+
+var oneSecret = map[string][]byte{"token": []byte("x")}
+
+func deleteArea(t *testing.T, a *Area) {
+	testenv.Must(t, errors.Join(os.RemoveAll(a.dir), os.RemoveAll(a.dir+lockSuffix)))
+}
+
+func TestDeletedAreaIsMadeAgainWithItsLock(t *testing.T) {
+	a := openHere(t)
+	earlier, err := a.Make(6, oneSecret, nil)
+	testenv.Must(t, err)
+	deleteArea(t, a)
+	testenv.Must(t, a.Remove(earlier))
+	dir, err := a.Make(7, oneSecret, nil)
+	testenv.Must(t, err)
+	_, err = os.Stat(filepath.Join(dir, "token"))
+	testenv.Must(t, err)
+	if _, err := osfile.Try(t.Context(), a.dir+lockSuffix); !errors.Is(err, osfile.ErrBusy) {
+		t.Errorf("the lock is not held: %v", err)
+	}
+	testenv.Must(t, a.Remove(dir))
+	if _, err := os.Stat(dir); !os.IsNotExist(err) {
+		t.Errorf("the removed secrets: %v", err)
+	}
+}
+
+func TestDeletedAreaWaitsForTheJobsFromWhichItWasHidden(t *testing.T) {
+	for _, isMadeByTheJob := range []bool{false, true} { // A job may run as the worker's user.
+		a := openHere(t)
+		end, err := a.BeginHiding()
+		testenv.Must(t, err)
+		deleteArea(t, a)
+		if isMadeByTheJob {
+			testenv.Must(t, os.Mkdir(a.dir, 0o700))
+		}
+		_, errOfMake := a.Make(7, oneSecret, nil)
+		_, errOfHiding := a.BeginHiding()
+		if errOfMake == nil || errOfHiding == nil || a.Restore() == nil {
+			t.Errorf("the area is used while a job can see it: %v, %v", errOfMake, errOfHiding)
+		}
+		end()
+		testenv.Must(t, a.Restore())
+	}
+}
+
+func TestAnotherUsersDirectoryGetsNoSecretAndStays(t *testing.T) {
+	testenv.NeedRoot(t)
+	a := openHere(t)
+	dir, err := a.Make(7, oneSecret, nil)
+	testenv.Must(t, err)
+	deleteArea(t, a)
+	testenv.Must(t, errors.Join(os.MkdirAll(dir, 0o755), os.Chown(a.dir, 65534, 65534)))
+	_, errOfMake := a.Make(8, oneSecret, nil)
+	errOfWrite := a.WriteFile(filepath.Join(dir, "login"), []byte("x"))
+	if errOfMake == nil || errOfWrite == nil {
+		t.Errorf("a secret was written: %v, %v", errOfMake, errOfWrite)
+	}
+	testenv.Must(t, a.Remove(dir))
+	testenv.Must(t, os.Remove(dir)) // It is still there, and empty.
+	a.Close()
+	a.unlock = func() {}
+	testenv.Must(t, os.Remove(a.dir))
 }

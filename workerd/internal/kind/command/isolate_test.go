@@ -123,6 +123,21 @@ func TestIsolatedJobsShareNoIPC(t *testing.T) {
 	wantOutput(t, e, look, "0\n")
 }
 
+func TestDeletedSecretDirectoryReturnsAfterTheRunningJobs(t *testing.T) {
+	e := newIsolatedExecutor(t)
+	whileRunning(t, e, "true", func() {
+		testenv.Must(t, os.RemoveAll(e.area.Secrets.Dir()))
+		if why := e.Unready(); !strings.Contains(why, "when its running host jobs have ended") {
+			t.Errorf("the worker is unready because of %q", why)
+		}
+	})
+	if why := e.Unready(); why != "" {
+		t.Errorf("the worker stays unready: %s", why)
+	}
+	testenv.Must(t, os.RemoveAll(e.area.Secrets.Dir()))
+	wantOutput(t, e, "echo ran", "ran\n")
+}
+
 func TestHiddenDaemonsLeaveOnlyTheResolver(t *testing.T) {
 	testenv.NeedRoot(t)
 	root := t.TempDir()

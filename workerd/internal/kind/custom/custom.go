@@ -68,6 +68,7 @@ func (k Kind) Check() error {
 type Runner interface {
 	RunProgram(ctx context.Context, t executor.Task, p executor.Program, out io.Writer) (*pb.Outcome, error)
 	HasCache(name string) bool
+	Unready() string
 }
 
 // Executor runs the jobs of one kind.
@@ -80,6 +81,9 @@ var _ executor.Checked = (*Executor)(nil)
 
 // New returns the executor of a kind.
 func New(kind Kind, r Runner) *Executor { return &Executor{kind: kind, runner: r} }
+
+// Unready implements executor.Dependent.
+func (e *Executor) Unready() string { return e.runner.Unready() }
 
 // Features implements executor.Partial.
 func (e *Executor) Features() jobkind.Features {

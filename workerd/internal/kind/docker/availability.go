@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -205,7 +206,7 @@ func (av *availability) unreadyReason() string {
 }
 
 // Unready implements executor.Dependent.
-func (e *Executor) Unready() string { return e.available.unreadyReason() }
+func (e *Executor) Unready() string { return cmp.Or(e.available.unreadyReason(), e.area.Unready()) }
 
 // Watch probes an unreachable engine or registry until ctx ends. An unready worker gets no jobs, so nothing
 // else would notice the recovery.

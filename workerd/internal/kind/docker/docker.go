@@ -153,7 +153,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 			return "", err
 		}
 	}
-	hide, err := writeSecretFiles(a, &r)
+	hide, err := e.writeSecretFiles(a, &r)
 	if err != nil {
 		return "", err
 	}

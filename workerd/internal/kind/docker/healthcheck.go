@@ -54,7 +54,7 @@ func (e *Executor) buildTrivialImage(ctx context.Context, a *jobdir.Attempt) (er
 	if r.Dockerfile, err = prepareDockerfile(a, a.Checkout(), r.Context, job); err != nil {
 		return err
 	}
-	if err := writeDockerConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
+	if err := e.writeDockerConfig(r, []byte(`{"auths":{}}`)); err != nil {
 		return err
 	}
 	err = e.cfg.Engine.Build(ctx, r, io.Discard)

@@ -20,14 +20,14 @@ import (
 
 // writeSecretFiles writes a job's secrets to files in memory, beside a docker configuration with
 // its credentials. hide has the values that the log must not show in addition to the secrets.
-func writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) {
+func (e *Executor) writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) {
 	own, err := logins.Of(a.Task.Secrets)
 	if err != nil {
 		return nil, jobfault.Failed("%s", err)
 	}
 	r.Logins = own
 	if len(a.Task.Secrets) == 0 {
-		return nil, writeDockerConfig(r.ConfigDir(), own.Config())
+		return nil, e.writeDockerConfig(*r, own.Config())
 	}
 	files := maps.Clone(a.Task.Secrets)
 	delete(files, logins.Secret)
@@ -37,7 +37,7 @@ func writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) 
 	r.SecretDir = a.SecretDir
 	r.Secrets = slices.Sorted(maps.Keys(files))
 	r.MaskedValues = slices.AppendSeq(slices.Clone(own.Values()), maps.Values(files))
-	return own.Values(), writeDockerConfig(r.ConfigDir(), own.Config())
+	return own.Values(), e.writeDockerConfig(*r, own.Config())
 }
 
 // pickStepSecrets returns the values of the job's secrets that its steps can read.
@@ -98,10 +98,12 @@ func (r Request) passedEnv() (env []string) {
 }
 
 // writeDockerConfig writes or replaces a private configuration for the docker program.
-func writeDockerConfig(dir string, config []byte) error {
-	err := os.MkdirAll(dir, 0o700)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "config.json"), config, 0o600)
+func (e *Executor) writeDockerConfig(r Request, config []byte) (err error) {
+	file := filepath.Join(r.ConfigDir(), "config.json")
+	if r.SecretDir != "" {
+		err = e.area.Secrets.WriteFile(file, config)
+	} else if err = os.MkdirAll(r.ConfigDir(), 0o700); err == nil {
+		err = os.WriteFile(file, config, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("make docker configuration: %w", err)

@@ -45,11 +45,11 @@ func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.
 	if config == nil {
 		return build()
 	}
-	if err := writeDockerConfig(r.ConfigDir(), config); err != nil {
+	if err := e.writeDockerConfig(r, config); err != nil {
 		return err
 	}
 	err = build()
-	return withCleanupError(err, writeDockerConfig(r.ConfigDir(), r.Logins.Config()))
+	return withCleanupError(err, e.writeDockerConfig(r, r.Logins.Config()))
 }
 
 // readWorkerLogins returns a config.json with the job's and the worker's logins; nil if a credential helper hangs.
