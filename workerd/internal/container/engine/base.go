@@ -34,6 +34,8 @@ type ImageRequest struct {
 	// KeptDigest is the Image.Digest that a container's workspace has. If that image is stored, and Pull is not
 	// set, the container uses it without a check of the tag.
 	KeptDigest string
+	// Checks is what CheckTags has returned for the job. It may be nil.
+	Checks *TagChecks
 
 	// isForContainer turns on the check of the tag. It also lets a reference NAME@DIGEST use the image that was
 	// stored for NAME, if it has that digest. The ids of a spec's steps must not depend on which images are stored.
@@ -58,6 +60,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	if err := s.Log.WriteNote("(from %s)", r.Ref); err != nil {
 		return Base{}, err
 	}
+	if r.Checks == nil {
+		r.Checks = s.newTagChecks()
+	}
 	var err error
 	if r.privateTag, err = s.askForPrivateTag(ctx, r); err != nil {
 		return Base{}, err
@@ -67,9 +72,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	case r.privateTag.digest != "":
 		base, err = s.obtainGrantedBase(ctx, privateKind, r, s.checkAccess)
 	case s.areLoginsLimited: // These ids have only images that were fetched without a login.
-		base, err = s.obtainBase(ctx, "public base", r)
+		base, err = s.obtainBase(ctx, s.choosePublicKind(), r)
 	default:
-		base, err = s.obtainGrantedBase(ctx, "base", r, s.checkPublicAccess)
+		base, err = s.obtainGrantedBase(ctx, s.choosePublicKind(), r, s.checkPublicAccess)
 	}
 	if err == nil {
 		err = base.applyPlatform(r)
@@ -81,6 +86,14 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		err = s.Log.WriteNote("[%s]", other)
 	}
 	return base, err
+}
+
+// choosePublicKind returns the kind of the images that need no login of a job.
+func (e *Engine) choosePublicKind() string {
+	if e.areLoginsLimited {
+		return "public base"
+	}
+	return "base"
 }
 
 // obtainBase finds a stored image or fetches it. kind goes into the image's id, which keeps private
@@ -155,7 +168,7 @@ func describeResolution(ref, digest, when string) string {
 // fetched for the reference. Later images for the same reference have their digest in their id, so
 // that steps on different images share no results.
 func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*baseStep, error) {
-	fetcher := s.fetcher.ForPlatform(r.Platform)
+	fetcher := r.Checks.fetcher.ForPlatform(r.Platform)
 	id, last := s.lastResolved(tag)
 	step := newBaseStep(fetcher, tag, r)
 	switch {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,6 +47,7 @@ type Engine struct {
 	disks   diskspace.Sampler
 
 	areLoginsLimited bool
+	tagCheckTimeout  time.Duration
 
 	makesRoom bool
 	writes    diskspace.Writes
@@ -73,7 +75,8 @@ func Open(c Config) (*Engine, error) {
 		return nil, fmt.Errorf("open build engine: %w", err)
 	}
 	return &Engine{dir: c.Dir, store: c.Store, sandbox: c.Sandbox, fetcher: c.Fetcher, key: key, areLoginsLimited: c.AreLoginsLimited,
-		makesRoom: c.MakesRoom, log: c.Log, metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{}}, nil
+		makesRoom: c.MakesRoom, log: c.Log, metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{},
+		tagCheckTimeout: tagCheckTimeout}, nil
 }
 
 // readKey reads the store's key, and makes one for a new store.

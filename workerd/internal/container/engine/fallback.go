@@ -63,7 +63,7 @@ func (s *Session) followTag(ctx context.Context, tag string, r ImageRequest, sto
 	if err := s.Log.WriteNote("[that image has 32 bits, and its tag has moved: using the new image]"); err != nil {
 		return Base{}, err
 	}
-	step := newBaseStep(s.fetcher.WithoutWaiting(), tag, r)
+	step := newBaseStep(r.Checks.fetcher.WithoutWaiting(), tag, r)
 	step.isRenewal = true
 	s.aimAtImage(step, tag, r, image, asked)
 	return s.applyBaseStep(ctx, tag, r, step)
@@ -79,5 +79,5 @@ func (s *Session) describeIfMoved(ctx context.Context, r ImageRequest, stored co
 	readCtx, cancel := context.WithTimeoutCause(ctx, indexReadTimeout,
 		errors.New("the registry has not sent the index within "+indexReadTimeout.String()))
 	defer cancel()
-	return s.fetcher.WithoutWaiting().Describe(readCtx, r.Ref, r.Logins, io.Discard)
+	return r.Checks.fetcher.WithoutWaiting().Describe(readCtx, r.Ref, r.Logins, io.Discard)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
@@ -169,7 +170,7 @@ func TestFallbackStaysAfterAnyError(t *testing.T) {
 	m.publishIndex(m.small, m.native)
 	manifest, err := m.native.Manifest()
 	testenv.Must(t, err)
-	for _, request := range []string{"HEAD ", "GET /v2/base/manifests/", manifest.Layers[0].Digest.Hex} {
+	for _, request := range []string{"/manifests/", "GET /v2/base/manifests/", manifest.Layers[0].Digest.Hex} {
 		for _, status := range []int{http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests, http.StatusBadGateway} {
 			m.failRequests(request, status)
 			m.checkJobGets(m.small, container.Options{})
@@ -183,6 +184,7 @@ func TestFallbackStaysIfTheRegistryHangs(t *testing.T) {
 	m := newMovingTag(t)
 	m.publishIndex(m.small)
 	m.checkJobGets(m.small, container.Options{})
+	m.engine.tagCheckTimeout = 5 * time.Second
 	m.failRequests("HEAD ", 0)
 	m.checkRequests(m.small, "HEAD")
 }

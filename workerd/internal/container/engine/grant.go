@@ -60,7 +60,7 @@ func (s *Session) obtainGrantedBase(
 // checkAccess asks the registry whether the job's logins can fetch an image.
 func (s *Session) checkAccess(ctx context.Context, r ImageRequest, base Base) error {
 	name, _, _ := strings.Cut(r.Ref, "@")
-	return s.fetcher.CheckAccess(ctx, name, base.Digest, r.Logins, s.Log)
+	return r.Checks.fetcher.CheckAccess(ctx, name, base.Digest, r.Logins, s.Log)
 }
 
 // checkPublicAccess is checkAccess for a job without a login. The image may have been stored while the worker

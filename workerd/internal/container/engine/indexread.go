@@ -43,7 +43,7 @@ func (s *Session) readIndex(ctx context.Context, r ImageRequest, storedID, diges
 			return container.Image{}, context.Cause(ctx)
 		}
 	}
-	own.image, own.err = s.fetcher.ForPlatform(r.Platform).DescribeTagDigest(ctx, r.Ref, digest, r.Logins, s.Log)
+	own.image, own.err = r.Checks.fetcher.ForPlatform(r.Platform).DescribeTagDigest(ctx, r.Ref, digest, r.Logins, s.Log)
 	return own.image, own.err
 }
 

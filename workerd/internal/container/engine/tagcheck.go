@@ -19,7 +19,8 @@ import (
 // digest within tagCheckTimeout, so that an outage fails no job. Once the tag is known to have moved, the job
 // waits for the new image as it would with --pull.
 
-const tagCheckTimeout = 5 * time.Second
+// tagCheckTimeout outlasts a dead first name server, which costs 5 s each for the registry and its token service.
+const tagCheckTimeout = 15 * time.Second
 
 // tagAnswer is what a registry has said about a tag.
 type tagAnswer struct {
@@ -32,6 +33,9 @@ type storedImage struct {
 	result
 	id string
 }
+
+// tagDigest returns the digest that the tag named when it led to this image.
+func (i storedImage) tagDigest() string { return cmp.Or(i.Image.TagDigest, i.Image.Digest) }
 
 // obtainCurrentBase returns the image that a tag names now, or the one that the job's workspace keeps.
 func (s *Session) obtainCurrentBase(ctx context.Context, tag string, r ImageRequest) (Base, error) {
@@ -88,7 +92,7 @@ func (s *Session) checkTag(ctx context.Context, tag string, r ImageRequest, stor
 		age := formatAge(time.Since(stored.resolvedAt()))
 		return stored.makeStep(r, age+" ago"), s.Log.WriteNote("[using the stored image of %s, since %s]", r.Ref, why)
 	}
-	answer, err := s.askForTag(ctx, r)
+	answer, err := s.findAnswer(ctx, r, stored)
 	_, isMissing := errors.AsType[*container.MissingTagError](err)
 	switch {
 	case ctx.Err() != nil:
@@ -97,7 +101,7 @@ func (s *Session) checkTag(ctx context.Context, tag string, r ImageRequest, stor
 		return nil, describeDeletedTag(r.Ref, stored.Image)
 	case err != nil:
 		return keepStored(fmt.Sprintf("its tag could not be checked: %s", err))
-	case answer.digest == cmp.Or(stored.Image.TagDigest, stored.Image.Digest):
+	case answer.digest == stored.tagDigest():
 		s.confirmImage(stored.id, answer.asked)
 		return stored.makeStep(r, "just now"), nil
 	}
@@ -117,20 +121,20 @@ func (s *Session) checkTag(ctx context.Context, tag string, r ImageRequest, stor
 	if err != nil {
 		return nil, err
 	}
-	step := newBaseStep(s.fetcher.ForPlatform(r.Platform), tag, r)
+	step := newBaseStep(r.Checks.fetcher.ForPlatform(r.Platform), tag, r)
 	s.aimAtImage(step, tag, r, image, answer.asked)
 	return step, nil
 }
 
 // askForTag returns the digest that a tag names now. It waits for no outage.
-func (s *Session) askForTag(ctx context.Context, r ImageRequest) (answer tagAnswer, err error) {
+func (e *Engine) askForTag(ctx context.Context, r ImageRequest) (answer tagAnswer, err error) {
 	if r.privateTag.digest != "" {
 		return r.privateTag, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, tagCheckTimeout, errors.New("the registry has not answered within "+tagCheckTimeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, e.tagCheckTimeout, fmt.Errorf("the registry has not answered within %v", e.tagCheckTimeout))
 	defer cancel()
 	answer.asked = time.Now()
-	answer.digest, err = s.fetcher.WithoutWaiting().FindTagDigest(ctx, r.Ref, r.Logins)
+	answer.digest, err = r.Checks.fetcher.WithoutWaiting().FindTagDigest(ctx, r.Ref, r.Logins)
 	return answer, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
@@ -123,16 +124,31 @@ func TestStoredImageRunsIfItsTagCannotBeChecked(t *testing.T) {
 	m.publishIndex(m.native)
 	m.checkContainer(ImageRequest{}, m.native, "")
 	m.publishIndex(m.makeVersion("2"))
-	statuses := []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests, http.StatusBadGateway}
-	if testenv.Shrink(t, 1, 0) == 1 {
-		statuses = append(statuses, 0)
-	}
-	for _, status := range statuses {
-		m.failRequests("HEAD ", status)
-		m.checkContainer(ImageRequest{}, m.native, "its tag could not be checked")
+	for status, methods := range map[int]string{
+		http.StatusUnauthorized: "HEAD GET", http.StatusForbidden: "HEAD GET", http.StatusTooManyRequests: "HEAD", http.StatusBadGateway: "HEAD",
+	} {
+		m.failRequests("/manifests/", status)
+		m.checkMethods(m.checkContainer(ImageRequest{}, m.native, "its tag could not be checked"), methods)
 	}
 	m.failRequests("/v2/", http.StatusNotFound) // a reverse proxy without its registry
 	m.checkContainer(ImageRequest{}, m.native, "its tag could not be checked")
+	m.engine.tagCheckTimeout = 100 * time.Millisecond
+	m.failRequests("/manifests/", 0)
+	m.checkContainer(ImageRequest{}, m.native, "its tag could not be checked: the registry has not answered")
+}
+
+func TestContainerFollowsItsTagAtARegistryWithoutHead(t *testing.T) {
+	m := newMovingTag(t)
+	for _, r := range []ImageRequest{{}, {Logins: m.makeLogin()}} {
+		for _, status := range []int{http.StatusNotFound, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented} {
+			img := m.makeVersion(fmt.Sprint(status))
+			m.failRequests("", 0)
+			m.publishIndex(img)
+			m.failRequests("HEAD ", status)
+			m.checkContainer(r, img, "saved as")
+			m.checkContainer(r, img, "(resolved just now)\n---> using")
+		}
+	}
 }
 
 func TestMissingTagIsNoFailureWhileAMirrorIsUnavailable(t *testing.T) {

@@ -62,7 +62,8 @@ type Fetcher struct {
 	granted *grantSet // remembers successful checks of access; see CheckAccess
 	choice  platformChoice
 
-	failsFast bool // do not wait for a registry that is unavailable or busy
+	failsFast     bool      // do not wait for a registry that is unavailable or busy
+	silentMirrors *sync.Map // has each Mirror that was silent in a job's check of a tag; nil without ForJob
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)
@@ -92,6 +93,13 @@ func (f *Fetcher) ForPlatform(wanted platform.Name) container.Fetcher {
 func (f *Fetcher) WithoutWaiting() container.Fetcher {
 	other := *f
 	other.failsFast = true
+	return &other
+}
+
+// ForJob implements container.Fetcher.
+func (f *Fetcher) ForJob() container.Fetcher {
+	other := *f
+	other.silentMirrors = &sync.Map{}
 	return &other
 }
 
@@ -179,9 +187,14 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	wait := f.newWait(ref, parsed, l)
 	err = wait.retryRequest(ctx, out, func(ctx context.Context) (err error) {
 		var mirrorOutage *outage.Error
-		for _, m := range f.cfg.Mirrors {
-			if m.Registry != registryName(parsed) {
-				continue
+		prompt, silent := f.splitMirrors(parsed)
+		for i, m := range slices.Concat(prompt, silent) {
+			if i == len(prompt) {
+				fmt.Fprintf(out, "mirror %s was silent when this job checked a tag: asking the registry first\n", m.Host+m.Path)
+				if img, err = f.fromOriginFirst(ctx, parsed, l, origin, silent, out); err == nil || ctx.Err() != nil {
+					return err
+				}
+				fmt.Fprintf(out, "the registry did not provide %s: %s\n", ref, l.Mask(firstErrorLine(err)))
 			}
 			if img, err = f.fromMirror(ctx, m, parsed, origin, out); err == nil || ctx.Err() != nil {
 				return err
@@ -200,8 +213,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	if err != nil {
 		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
-	// origin is nil if the image comes from the registry itself.
-	if img.from.origin == nil { // A mirror's answer does not show that this worker can ever reach the registry.
+	if !img.from.isMirror { // A mirror's answer does not show that this worker can ever reach the registry.
 		_ = wait.History.RecordSuccess(wait.Subject) // without the record, a later wait may only be shorter
 	}
 	wait.Known = true

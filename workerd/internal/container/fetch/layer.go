@@ -106,20 +106,20 @@ func (d *download) readChunk(p []byte) (int, error) {
 	return 0, d.from.outageError(fmt.Errorf("the connection ended after %d of the %d bytes of a layer: %w", d.offset, d.size, err))
 }
 
-// requestRemainder requests the missing bytes, first from a mirror, then from the registry.
+// requestRemainder requests the missing bytes, first from the image's source, then from its alternative.
 func (d *download) requestRemainder() (err error) {
-	if d.body, err = d.from.openBlob(d.ctx, d.digest, d.offset, d.size); err == nil || d.from.origin == nil {
+	if d.body, err = d.from.openBlob(d.ctx, d.digest, d.offset, d.size); err == nil || d.from.alternative == nil {
 		return err
 	}
-	origin, fault := d.from.origin(d.ctx)
+	other, fault := d.from.alternative(d.ctx)
 	if fault == nil {
-		d.body, fault = origin.openBlob(d.ctx, d.digest, d.offset, d.size)
+		d.body, fault = other.openBlob(d.ctx, d.digest, d.offset, d.size)
 	}
 	if fault != nil {
 		return chooseLayerError(err, fault)
 	}
-	origin.wait = d.from.wait
-	d.from = origin
+	other.wait = d.from.wait
+	d.from = other
 	return nil
 }
 

@@ -76,7 +76,8 @@ func (f *Fetcher) fromMirror(
 	for _, route := range m.candidateRoutes() {
 		r, err := f.connectMirror(ctx, m, route, ref, out)
 		if err == nil {
-			r.origin = origin
+			r.isMirror = true
+			r.alternative = origin
 			var img resumableImage
 			if img, err = r.fetchImage(ctx, f.choice); err == nil {
 				return img, nil
@@ -118,15 +119,15 @@ func blameMirror(err error, away *outage.Error) error {
 	return err
 }
 
-// chooseLayerError returns why neither a mirror nor its registry has sent a layer. The mirror's refusal
-// is final only if the registry refuses too, or does not answer in time.
-func chooseLayerError(ofMirror, ofOrigin error) error {
-	_, isMirrorAway := errors.AsType[*outage.Error](ofMirror)
-	away, isOriginAway := errors.AsType[*outage.Error](ofOrigin)
-	if isMirrorAway || !isOriginAway || away.Trouble == outage.NoAccess {
-		return ofMirror
+// chooseLayerError returns why neither a mirror nor its registry has sent a layer. The first one's refusal
+// is final only if the second refuses too, or does not answer in time.
+func chooseLayerError(ofFirst, ofSecond error) error {
+	_, isFirstAway := errors.AsType[*outage.Error](ofFirst)
+	away, isSecondAway := errors.AsType[*outage.Error](ofSecond)
+	if isFirstAway || !isSecondAway || away.Trouble == outage.NoAccess {
+		return ofFirst
 	}
-	return &outage.Error{Service: away.Service, Err: away.Err, Trouble: outage.Unclear, Final: ofMirror}
+	return &outage.Error{Service: away.Service, Err: away.Err, Trouble: outage.Unclear, Final: ofFirst}
 }
 
 func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref name.Reference, out io.Writer) (*registry, error) {

@@ -4,10 +4,10 @@ package fetch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -28,8 +28,9 @@ type registry struct {
 	wait      registryWait // for layers
 	log       io.Writer
 	layers    *LayerCache // may be nil
-	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
-	origin func(context.Context) (*registry, error)
+	isMirror  bool
+	// alternative connects to another source of the layers, such as the registry that this one mirrors. It may be nil.
+	alternative func(context.Context) (*registry, error)
 }
 
 // connectOrigin logs in to an image's own registry, as opposed to a mirror.
@@ -91,15 +92,17 @@ func (f *Fetcher) findWorkerLogin(ctx context.Context, repo name.Repository, l *
 
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
-// findDigest asks which digest the reference names. It downloads the manifest only if the answer to
-// HEAD lacks a header, since Docker Hub counts each download as a pull.
+// findDigest asks which digest the reference names. It downloads the manifest only if the registry
+// answers HEAD without a digest, since Docker Hub counts each download as a pull.
 func (r *registry) findDigest(ctx context.Context) (string, error) {
 	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(r.transport)}
 	head, err := remote.Head(r.ref, options...)
 	if err == nil {
 		return head.Digest.String(), nil
 	}
-	if !lacksHeader(err) {
+	answer, isAnswer := errors.AsType[*transport.Error](err)
+	lacksHead := isAnswer && answer.StatusCode == http.StatusNotImplemented
+	if isUnavailable(err) && !lacksHead {
 		return "", r.classifyError(err)
 	}
 	manifest, err := remote.Get(r.ref, options...)
@@ -107,11 +110,6 @@ func (r *registry) findDigest(ctx context.Context) (string, error) {
 		return "", r.classifyError(err)
 	}
 	return manifest.Digest.String(), nil
-}
-
-// lacksHeader reports whether remote.Head has got an answer without a digest, a size or a type. Those errors have no type.
-func lacksHeader(err error) bool {
-	return strings.Contains(err.Error(), "response did not include ")
 }
 
 // fetchImage returns an image without its layers.

@@ -3,11 +3,13 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
@@ -82,17 +84,37 @@ func (f *Fetcher) findDigestAtMirrors(ctx context.Context, ref name.Reference) (
 		if m.Registry != registryName(ref) {
 			continue
 		}
-		for _, route := range m.candidateRoutes() {
-			r, err := f.connectMirror(ctx, m, route, ref, io.Discard)
-			if err == nil {
-				digest, err = r.findDigest(ctx)
-			}
-			if err == nil {
-				return digest, nil
-			}
-			if away, ok := errors.AsType[*outage.Error](err); ok && away.Trouble == outage.Unavailable {
-				unavailable = away
-			}
+		digest, away := f.findDigestAtMirror(ctx, m, ref)
+		if digest != "" {
+			return digest, nil
+		}
+		unavailable = cmp.Or(away, unavailable)
+	}
+	return "", unavailable
+}
+
+// findDigestAtMirror is findDigestAtMirrors for one mirror. It takes at most half of the time that is left, so that
+// the next mirror or the registry can still answer.
+func (f *Fetcher) findDigestAtMirror(ctx context.Context, m Mirror, ref name.Reference) (digest string, unavailable error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	for _, route := range m.candidateRoutes() {
+		r, err := f.connectMirror(ctx, m, route, ref, io.Discard)
+		if err == nil {
+			digest, err = r.findDigest(ctx)
+		}
+		if err == nil {
+			return digest, nil
+		}
+		if ctx.Err() != nil {
+			f.noteSilentMirror(m)
+			return "", &outage.Error{Service: "mirror " + m.Host + m.Path, Err: errors.New("it has not answered in time")}
+		}
+		if away, ok := errors.AsType[*outage.Error](err); ok && away.Trouble == outage.Unavailable {
+			unavailable = away
 		}
 	}
 	return "", unavailable

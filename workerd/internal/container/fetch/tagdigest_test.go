@@ -38,11 +38,11 @@ func TestTagDigestDownloadsManifestOnlyWithoutHeader(t *testing.T) {
 		if got, err := f.FindTagDigest(t.Context(), host+"/a:v1", nil); err != nil || got != want.String() {
 			t.Errorf("without %s: %q, %v; want %s", dropped, got, err, want)
 		}
-		if _, err := f.FindTagDigest(t.Context(), host+"/a:missing", nil); !isFailure(err) {
-			t.Errorf("a missing tag without %s: %v", dropped, err)
-		}
 		if got := downloads.Load(); got != wantDownloads {
 			t.Errorf("without %s: %d downloads of a manifest, want %d", dropped, got, wantDownloads)
+		}
+		if _, err := f.FindTagDigest(t.Context(), host+"/a:missing", nil); !isFailure(err) {
+			t.Errorf("a missing tag without %s: %v", dropped, err)
 		}
 	}
 }

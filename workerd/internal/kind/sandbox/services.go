@@ -23,7 +23,6 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/sidelog"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
-	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 )
@@ -84,12 +83,11 @@ type service struct {
 
 // openServiceNetwork makes the network that an attempt gets, and starts its services. They last until the last command
 // in the attempt's directory has ended. The result is valid even after an error.
-// own has the job's registry logins, for the services' images.
 func (e *Executor) openServiceNetwork(
 	ctx context.Context,
 	a *jobdir.Attempt,
 	network string,
-	own *logins.Set,
+	images jobImages,
 	binds []container.Bind,
 	out io.Writer,
 ) (s *serviceNetwork, err error) {
@@ -127,7 +125,7 @@ func (e *Executor) openServiceNetwork(
 	}
 	for _, wanted := range ordered {
 		// Start the services one after another, so that the messages about their images do not mix.
-		if err := s.startService(ctx, e.cfg.Engine, wanted, container.OptionsOf(a.Task.Spec, a.Task.MemoryReserved), own); err != nil {
+		if err := s.startService(ctx, e.cfg.Engine, wanted, images.newRequest(wanted.GetImage())); err != nil {
 			return s, err
 		}
 	}
@@ -177,20 +175,13 @@ func (s *serviceNetwork) showServiceOutput() {
 
 // startService starts a service in the background. It returns once the service's container is
 // prepared, at which point the service may still be waiting for others.
-func (s *serviceNetwork) startService(
-	ctx context.Context,
-	containers Engine,
-	wanted *pb.Service,
-	options container.Options,
-	own *logins.Set,
-) error {
+func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wanted *pb.Service, r engine.ImageRequest) error {
 	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), ended: make(chan struct{})}
 	for _, other := range s.services {
 		if slices.Contains(wanted.GetAfter(), other.name) {
 			v.after = append(append(v.after, other), other.after...)
 		}
 	}
-	r := engine.ImageRequest{Ref: wanted.GetImage(), Logins: own, Options: options}
 	s.log.Note(fmt.Sprintf("[starting service %s]", v.name))
 	s.running.Go(func() {
 		defer close(v.ended)
