@@ -28,6 +28,8 @@ type access struct {
 
 	certificate bool // git has a client certificate
 
+	rewrites []rewrite // the settings url.*.insteadOf, which git itself does not get; see insteadof.go
+
 	lacksCredentialsFile bool // git may not read Config.Credentials
 }
 
@@ -87,6 +89,9 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 		switch {
 		case key == "core.sshcommand":
 			configuredSSH = value
+		case strings.HasPrefix(key, "url.") && strings.HasSuffix(key, ".insteadof"):
+			base := strings.TrimSuffix(strings.TrimPrefix(key, "url."), ".insteadof")
+			a.rewrites = append(a.rewrites, rewrite{prefix: value, base: base})
 		case key == "http.sslcainfo", key == "http.sslcapath":
 			authorities = append(authorities, value)
 		case sharedKeys.MatchString(key), gitOnlyKeys.MatchString(key):

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
@@ -87,14 +88,19 @@ func (b *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 // lockClone chooses the cached clone for a request, with or without history. It locks the clone and
 // fetches whatever the request needs.
 func (s *Source) lockClone(ctx context.Context, r Request, rebuild bool, log io.Writer) (c *clone, unlock func(), err error) {
-	c = s.cloneOf(r, log)
-	if !r.needsHistory() && !c.existsOnDisk() {
-		c = c.withoutHistory()
+	clones, err := s.chooseClones(ctx, r, log)
+	if err != nil {
+		return nil, nil, err
 	}
-	unlock, err = c.lockWithRetry(ctx, r, rebuild)
+	smallest := slices.Clone(clones)
+	for i, full := range clones {
+		if !r.needsHistory() && !full.existsOnDisk() {
+			smallest[i] = full.withoutHistory()
+		}
+	}
+	c, unlock, err = lockWithRetry(ctx, smallest, r, rebuild)
 	if errors.Is(err, errNoShallowFetch) {
-		c = s.cloneOf(r, log)
-		unlock, err = c.lockWithRetry(ctx, r, rebuild)
+		c, unlock, err = lockWithRetry(ctx, clones, r, rebuild)
 	}
 	return c, unlock, err
 }

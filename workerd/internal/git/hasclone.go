@@ -10,8 +10,13 @@ import (
 
 // Clone returns the name of the clone for a request.
 func (s *Source) Clone(r Request) string {
-	return strings.TrimSuffix(filepath.Base(s.cloneOf(r, nil).bare), ".git")
+	if overSSH := s.cloneOverSSH(r, nil); overSSH != nil && s.HasClone(overSSH.name()) {
+		return overSSH.name()
+	}
+	return s.cloneOf(r, nil).name()
 }
+
+func (c *clone) name() string { return strings.TrimSuffix(filepath.Base(c.bare), ".git") }
 
 // HasClone reports whether a clone still exists, with or without history.
 func (s *Source) HasClone(clone string) bool {

@@ -13,6 +13,7 @@ type memo struct {
 	needsLogin    bool // the server has asked for credentials; see confirmAccess
 
 	unavailableAt time.Time // when a fetch has last found the server unavailable
+	sshFailedAt   time.Time // when this address has last worked after the ssh address that replaces it had failed
 }
 
 // fileVersion identifies the content of a file in a clone.

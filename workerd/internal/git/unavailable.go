@@ -21,49 +21,36 @@ import (
 // that a silent server does not block the jobs whose commits are already here. The history records which
 // repositories have worked, because jobs give up sooner on the others.
 
-// lockWithRetry calls lockUpToDate, retrying unless the server clearly refuses. The clone is unlocked
-// between tries, so other jobs can use what it has.
-func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+// lockWithRetry calls lockUpToDate, retrying unless the servers clearly refuse. Each try takes the first of the
+// clones that works. The clones are unlocked between tries, so other jobs can use what they have.
+func lockWithRetry(ctx context.Context, clones []*clone, r Request, rebuild bool) (_ *clone, unlock func(), err error) {
 	defer phase.Begin(ctx, phase.Fetching)()
-	if err := c.prepareAccess(ctx, r); err != nil {
-		return nil, err
-	}
-	isDown := false
-	try := func(ctx context.Context) (err error) {
-		if isDown { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
-			if err := c.probeBeforeFetch(ctx, r); err != nil {
-				return err
-			}
+	var routes routeList
+	first := clones[0]
+	waiter := first.outageWaiter()
+	for _, c := range clones {
+		if err := c.prepareAccess(ctx, r); err != nil {
+			return nil, nil, err
 		}
-		if unlock, err = c.lockUnlessDown(ctx, r, rebuild); err == nil {
-			rebuild = false
-			if err = c.confirmAccess(ctx, r); err == nil {
-				c.recordRepository()
-				err = c.fetchLFS(ctx, r.LFS)
-			}
-			if err != nil {
-				unlock()
-			}
-		}
-		isDown = isUnavailable(err)
-		return err
+		routes = append(routes, &route{clone: c, request: r, rebuild: rebuild})
+		waiter.Known = waiter.Known || c.outageWaiter().Known
 	}
-	if c.withholdsCertificate() {
-		try = c.refuseWithoutCertificate(try)
-	}
-	c.hasWaitedForLFS = false
-	err = c.outageWaiter().Do(ctx, c.out, try)
+	err = waiter.Do(ctx, first.out, routes.tryEach)
 	if errors.Is(err, errLFSWaitOver) { // The checkout may not need the missing files.
-		c.hasWaitedForLFS = true
-		err = c.outageWaiter().Do(ctx, c.out, try)
+		for _, c := range clones {
+			c.hasWaitedForLFS = true
+		}
+		err = waiter.Do(ctx, first.out, routes.tryEach)
 	}
 	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
-		err = newFailure("%s cannot be read: %s", c.url, none)
+		err = newFailure("%s cannot be read: %s", r.URL, none)
 	}
-	if err == nil {
-		c.knownServers.Store(c.serverName(), true)
+	if err != nil {
+		return nil, nil, routes.explainFailure(ctx, err)
 	}
-	return unlock, err
+	worked := routes.findLocked()
+	worked.knownServers.Store(worked.serverName(), true)
+	return worked.clone, worked.unlock, nil
 }
 
 func isUnavailable(err error) bool {
@@ -166,17 +153,15 @@ func (c *clone) probeDirectly(ctx context.Context) error {
 	return outage.ProbeHTTP(ctx, c.serverName(), c.probedPage())
 }
 
-// refuseWithoutCertificate makes a try fail for good if the server requires a client certificate. git's
-// messages do not tell that from a broken connection.
-func (c *clone) refuseWithoutCertificate(try func(context.Context) error) func(context.Context) error {
-	return func(ctx context.Context) error {
-		err := try(ctx)
-		_, wouldWait := errors.AsType[*outage.Error](err)
-		if wouldWait && c.parsedAddress().Transport == "https" && outage.NeedsCertificate(ctx, c.probedPage()) {
-			return newFailure("this worker cannot read %s: the server requires a client certificate%s", c.url, certificateHint)
-		}
-		return err
+// refuseWithoutCertificate makes a try's error final if the server requires a client certificate that the job may not
+// use. git's messages do not tell that from a broken connection.
+func (c *clone) refuseWithoutCertificate(ctx context.Context, err error) error {
+	_, wouldWait := errors.AsType[*outage.Error](err)
+	mayLackCertificate := c.withholdsCertificate() && c.parsedAddress().Transport == "https"
+	if wouldWait && mayLackCertificate && outage.NeedsCertificate(ctx, c.probedPage()) {
+		return newFailure("this worker cannot read %s: the server requires a client certificate%s", c.url, certificateHint)
 	}
+	return err
 }
 
 func (c *clone) probedPage() string {
