@@ -30,13 +30,22 @@ func WorkerDir() string {
 	return filepath.Join(home, ".docker")
 }
 
-// ConfigWithWorkerLogins returns a config.json with the job's credentials and, for other
-// registries, the worker's credentials from dir. A credential helper can take seconds, so it is
-// asked only for Docker Hub and for the registries that isNamed accepts.
+// Precedence says whose login is used for a registry for which both the job and the worker have one.
+type Precedence int
+
+// The values of Precedence.
+const (
+	JobFirst Precedence = iota
+	WorkerFirst
+)
+
+// ConfigWithWorkerLogins returns a config.json with the job's credentials and the worker's
+// credentials from dir. A credential helper can take seconds, so it is asked only for Docker Hub
+// and for the registries that isNamed accepts.
 //
 // If there is an error, the result still has the credentials that could be read. Only the operator
 // may see the error.
-func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) bool) ([]byte, error) {
+func (s *Set) ConfigWithWorkerLogins(dir string, precedence Precedence, isNamed func(registry string) bool) ([]byte, error) {
 	file, err := config.Load(dir)
 	if err != nil {
 		return s.Config(), err
@@ -49,7 +58,7 @@ func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) b
 	}
 	isSettled := map[string]bool{}
 	for key, own := range all.Auths {
-		if own != (login{}) {
+		if own != (login{}) && precedence == JobFirst {
 			isSettled[canonicalKey(key)] = true
 		}
 	}
@@ -69,6 +78,7 @@ func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) b
 		if err != nil {
 			errs = append(errs, fmt.Errorf("read the login for %s: %w", registry, err))
 		} else if lent := loginFromConfig(c); lent != (login{}) {
+			maps.DeleteFunc(all.Auths, func(other string, _ login) bool { return canonicalKey(other) == registry })
 			all.Auths[registry] = lent
 		}
 	}

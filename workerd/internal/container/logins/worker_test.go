@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The job's own logins win, and a helper is asked only for a registry that the job names.
+// The precedence decides between two logins, and a helper is asked only for a registry that the job names.
 func TestConfigWithWorkerLogins(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
@@ -28,22 +28,28 @@ func TestConfigWithWorkerLogins(t *testing.T) {
 	} {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o700))
 	}
-	own, err := Of(map[string][]byte{Secret: []byte(`{"auths":{"https://both.test":{"auth":"am9iOmo="},"docker.io":{"auth":"am9iOmo="},"stub.test":{}}}`)})
+	own, err := Of(map[string][]byte{Secret: []byte(`{"auths":{"https://both.test":{"auth":"am9iOmo="},"docker.io":{"auth":"am9iOmo="},"stub.test":{},
+		"job.test":{"auth":"am9iOmo="}}}`)})
 	testenv.Must(t, err)
-	text, err := own.ConfigWithWorkerLogins(dir, func(registry string) bool { return strings.HasPrefix(registry, "named.") })
-	if err == nil || !strings.Contains(err.Error(), "named.broken.test") {
-		t.Errorf("the broken helper: %v", err)
-	}
-	var file map[string]map[string]login
-	testenv.Must(t, json.Unmarshal(text, &file))
-	got := map[string]string{}
-	for key, l := range file["auths"] {
-		pair, err := base64.StdEncoding.DecodeString(l.Auth)
-		testenv.Must(t, err)
-		got[key] = string(pair)
-	}
-	want := map[string]string{"https://both.test": "job:j", "docker.io": "job:j", "plain.test": "worker:w", "stub.test": "worker:w", "named.test": "helper:h"}
-	if len(file) != 1 || !maps.Equal(got, want) {
-		t.Errorf("got %v in %s", got, text)
+	for precedence, want := range map[Precedence]map[string]string{
+		JobFirst:    {"https://both.test": "job:j", "docker.io": "job:j"},
+		WorkerFirst: {"both.test": "worker:w", "https://index.docker.io/v1/": "worker:w"},
+	} {
+		maps.Copy(want, map[string]string{"job.test": "job:j", "plain.test": "worker:w", "stub.test": "worker:w", "named.test": "helper:h"})
+		text, err := own.ConfigWithWorkerLogins(dir, precedence, func(registry string) bool { return strings.HasPrefix(registry, "named.") })
+		if err == nil || !strings.Contains(err.Error(), "named.broken.test") {
+			t.Errorf("the broken helper: %v", err)
+		}
+		var file map[string]map[string]login
+		testenv.Must(t, json.Unmarshal(text, &file))
+		got := map[string]string{}
+		for key, l := range file["auths"] {
+			pair, err := base64.StdEncoding.DecodeString(l.Auth)
+			testenv.Must(t, err)
+			got[key] = string(pair)
+		}
+		if len(file) != 1 || !maps.Equal(got, want) {
+			t.Errorf("got %v in %s", got, text)
+		}
 	}
 }

@@ -127,6 +127,9 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		Kill:        t.Kill,
 		Grace:       func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
 	}
+	if t.IsFromGateway { // OCluster builds with the worker's logins, and uses the job's only to push.
+		r.loginPrecedence = logins.WorkerFirst
+	}
 	if t.Spec.GetAtMostOnce() {
 		r.guard = &runGuard{}
 	}

@@ -85,6 +85,8 @@ type Request struct {
 	Grace func(cause error) time.Duration // the time between SIGTERM and SIGKILL
 	Kill  <-chan struct{}
 
+	loginPrecedence logins.Precedence // between Logins and the worker's, in the build
+
 	guard        *runGuard     // nil unless the job is to run at most once
 	stepScope    string        // if set, it takes the place of CacheScope for the results of steps; see isolateSteps
 	contextFiles []contextFile // the context as it was before the first try; nil: listContext reads it

@@ -57,7 +57,7 @@ func (e *Executor) readWorkerLogins(ctx context.Context, r Request) (config []by
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration",
 		outage.AnswerTimeout, func(ctx context.Context) (err error) {
 			config, err = syncs.Await(ctx, func() ([]byte, error) {
-				return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.namesRegistry)
+				return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.loginPrecedence, r.namesRegistry)
 			})
 			return err
 		})

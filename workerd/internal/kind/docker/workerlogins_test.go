@@ -58,6 +58,18 @@ func testWorkerLogins(b *fixture) {
 	if o, err := lending.executor.Run(b.Context(), task, &out); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		b.Errorf("a push with the job's own login: %v, %v\n%s", o, err, &out)
 	}
+
+	// A gateway's job builds with the worker's login, and pushes with its own, which the registry refuses here.
+	if !b.config.Engine.PushesInBuild() {
+		task = b.task(nil, job)
+		task.IsFromGateway = true
+		task.Spec.Pull = true
+		task.Secrets = map[string][]byte{logins.Secret: []byte(`{"auths":{"` + b.registry.host + `":{"username":"pusher","password":"hunter3"}}}`)}
+		out.Reset()
+		if o, err := lending.executor.Run(b.Context(), task, &out); err != nil || !strings.HasPrefix(o.Message, "push "+job.Push) {
+			b.Errorf("it is not the push that has failed: %v, %v\n%s", o, err, &out)
+		}
+	}
 }
 
 // withWorkerLogins returns the same fixture with a worker on which docker login has written a configuration.
