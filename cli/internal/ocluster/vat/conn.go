@@ -23,7 +23,9 @@ const (
 
 	bootstrapTimeout = time.Minute     // from connecting to the first question
 	writeTimeout     = 2 * time.Minute // for each write
-	lingerTimeout    = 2 * time.Second // from an abort until the peer hangs up
+	// lingerTimeout is the time from an abort until the peer hangs up. OCurrent reads nothing for seconds while it
+	// adds thousands of builds. The cluster waits 45 s for a gateway that restarts.
+	lingerTimeout = 30 * time.Second
 )
 
 var errPeerAborted = errors.New("the peer ended the connection")

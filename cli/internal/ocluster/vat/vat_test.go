@@ -282,6 +282,7 @@ func TestAbortReadsOnUntilThePeerHangsUp(t *testing.T) {
 	}{
 		"stop":           {hangsUpAfter: time.Second, wantEnd: time.Second},
 		"broken message": {sendsGarbage: true, hangsUpAfter: time.Second, wantEnd: time.Second},
+		"busy peer":      {hangsUpAfter: 20 * time.Second, wantEnd: 20 * time.Second},
 		"peer stays":     {hangsUpAfter: time.Hour, wantEnd: lingerTimeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
