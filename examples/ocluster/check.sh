@@ -11,7 +11,7 @@ for _ in $(seq 100); do
 done
 grep -q '^capnp://sha-256:' "$dir/submission.cap" || { cat "$dir/log" "$dir/err" >&2; exit 1; }
 if command -v systemd-analyze >/dev/null; then
-	sed "s|/usr/local/bin/weir|$WEIR|; s|^User=.*|User=root|" weir-ocluster.service >"$dir/weir-ocluster.service"
+	sed "s|^ExecStart=weir|ExecStart=$WEIR|; s|^User=.*|User=root|" weir-ocluster.service >"$dir/weir-ocluster.service"
 	systemd-analyze verify "$dir/weir-ocluster.service" || { echo "ocluster: the unit is wrong" >&2; exit 1; }
 fi
 echo "ocluster: the gateway runs, and has a capability"

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
@@ -42,8 +43,12 @@ func LoadIDs(file string) (*IDs, error) {
 	return ids, nil
 }
 
-// Save writes the file, mode 0600.
+// Save writes the file, mode 0600, and makes its directory if that is missing.
 func (ids *IDs) Save() error {
+	// The gateway may run as another user, who must be able to enter the directory.
+	if err := os.MkdirAll(filepath.Dir(ids.file), 0o755); err != nil {
+		return err
+	}
 	text, err := json.MarshalIndent(ids, "", "  ")
 	if err != nil {
 		return err

@@ -183,7 +183,11 @@ func (im *Import) importClient(ctx context.Context, c Client, there bool) error 
 	for _, pool := range slices.Sorted(maps.Keys(im.keys)) {
 		pins = append(pins, pool+":"+im.keys[pool])
 	}
-	card, err := im.ensureCapability("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
+	what := "client " + c.Name
+	if there && im.IDs.findEntry(what) == nil {
+		im.Logf("client %s exists already: OCluster's client of that name now shares its jobs, caches and limits", c.Name)
+	}
+	card, err := im.ensureCapability(what, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
 	if err != nil {
 		return err
 	}

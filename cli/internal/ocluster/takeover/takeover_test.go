@@ -59,7 +59,7 @@ func TestImport(t *testing.T) {
 	testenv.Must(t, err)
 	admin := c.Client(c.Admin)
 	var ids *IDs
-	idsFile := filepath.Join(t.TempDir(), "ids.json")
+	idsFile := filepath.Join(t.TempDir(), "missing", "ids.json")
 	for range 2 { // the second time changes nothing
 		if ids, err = LoadIDs(idsFile); err != nil {
 			t.Fatal(err)
@@ -127,6 +127,24 @@ func TestImportIntoAPoolThatExists(t *testing.T) {
 	must(err)
 	if card.Param(capability.ParamKey) != secret.Reveal() {
 		t.Error("OCluster's workers lack the pool's key")
+	}
+}
+
+func TestImportNamesAClientThatExists(t *testing.T) {
+	c := clustertest.Start(t, clustertest.Options{Nodes: 1})
+	c.NewClient("ci")
+	ids, err := LoadIDs(filepath.Join(t.TempDir(), "ids.json"))
+	testenv.Must(t, err)
+	key, err := identity.Load(filepath.Join(t.TempDir(), "key.pem"))
+	testenv.Must(t, err)
+	var named []any
+	m := Import{Setup: &Setup{Clients: []Client{{Name: "ci"}, {Name: "new"}}}, Key: key, Cluster: c.Client(c.Admin), Home: c.Admin, IDs: ids,
+		Logf: func(_ string, args ...any) { named = append(named, args...) }}
+	for range 2 { // the second time, both clients are the import's own
+		testenv.Must(t, m.Run(t.Context()))
+	}
+	if !slices.Equal(named, []any{"ci"}) {
+		t.Errorf("the import names %v", named)
 	}
 }
 
