@@ -3,6 +3,9 @@
 package workerd
 
 import (
+	"context"
+	"errors"
+	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -44,6 +47,34 @@ func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 	e.away.Store(false)
 	if s := (host{b.worker}).Status(); !s.Ready {
 		t.Errorf("with it: %v", s)
+	}
+}
+
+// breaking is an executor whose daemon goes away during a job.
+type breaking struct{ leaning }
+
+func (b *breaking) Run(context.Context, executor.Task, io.Writer) (*pb.Outcome, error) {
+	b.away.Store(true)
+	return nil, errors.New("the daemon has gone")
+}
+
+func TestWorkerErrorFollowsTheStatusThatExplainsIt(t *testing.T) {
+	b := newFixture(t)
+	b.build = func(Env) (map[string]executor.Executor, error) {
+		return map[string]executor.Executor{"command": &breaking{leaning{script: b.script}}}, nil
+	}
+	b.start()
+	b.grant(1, "ok")
+	why := ""
+	for hasResult := false; !hasResult; {
+		m := testenv.Receive(t, b.Ups)
+		if m.Status != nil {
+			why = m.Status.Why
+		}
+		hasResult = len(m.Finished) > 0
+	}
+	if why != "the daemon is unavailable" {
+		t.Errorf("the result has arrived while the worker's status is %q", why)
 	}
 }
 
