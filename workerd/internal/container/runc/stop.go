@@ -230,7 +230,13 @@ func statusField(status, name string) string {
 func (inst *instance) killUntilEnded(ended <-chan struct{}) {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for {
-		_ = inst.callRunc(context.Background(), "kill", inst.id, "KILL") // on failure, the loop tries again
+		if inst.callRunc(context.Background(), "kill", inst.id, "KILL") != nil {
+			// The runtime knows a container only once it has made the mounts, and a file server may hold one for ever.
+			pids, _ := inst.groups.Processes(inst.group) // on failure, the loop tries again
+			for _, pid := range pids {
+				_ = unix.Kill(pid, unix.SIGKILL) // the process may just have ended
+			}
+		}
 		select {
 		case <-ended:
 			return

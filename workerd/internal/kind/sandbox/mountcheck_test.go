@@ -4,34 +4,14 @@ package sandbox
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/testsupport/enginetest"
 )
-
-// hangDirectory covers a directory with a FUSE mount that has no server, until repair is called.
-func hangDirectory(t *testing.T, dir string) (repair func()) {
-	testenv.NeedRoot(t)
-	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		t.Skipf("this machine has no FUSE: %v", err)
-	}
-	if err := unix.Mount("none", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device)); err != nil {
-		testenv.Must(t, unix.Close(device))
-		t.Skipf("this machine cannot mount FUSE: %v", err)
-	}
-	repair = sync.OnceFunc(func() { testenv.Must(t, errors.Join(unix.Close(device), unix.Unmount(dir, unix.MNT_DETACH))) })
-	t.Cleanup(repair)
-	return repair
-}
 
 func TestHungMountMakesTheWorkerUnreadyAndHoldsNoJob(t *testing.T) {
 	t.Parallel()
@@ -40,7 +20,7 @@ func TestHungMountMakesTheWorkerUnreadyAndHoldsNoJob(t *testing.T) {
 	testenv.Must(t, os.Mkdir(source, 0o755))
 	mounts := &HostMounts{List: []HostMount{{t.TempDir(), "/sound"}, {source, "/sdk"}}}
 	e := &Executor{cfg: Config{HostMounts: mounts}}
-	repair := hangDirectory(t, share)
+	repair := enginetest.HangDirectory(t, share)
 
 	hung := mounts.joinCheck()
 	cancelled, cancel := context.WithCancel(t.Context())

@@ -47,11 +47,11 @@ type serviceNetwork struct {
 	log      *sidelog.Log
 	console  *executor.Console // may be nil
 	network  *privatenet.Network
-	names    []string         // of the services
-	services []*service       // in start order: each service comes after those that it waits for
-	checkout string           // on the host
-	binds    []container.Bind // the operator's mounts
-	shown    sync.Map         // the services whose output has been written to the log
+	names    []string    // of the services
+	services []*service  // in start order: each service comes after those that it waits for
+	checkout string      // on the host
+	mounts   *HostMounts // may be nil
+	shown    sync.Map    // the services whose output has been written to the log
 
 	// life is the context of the services. It outlasts the attempt's context, since a job that is
 	// stopped may need its services to clean up.
@@ -88,7 +88,6 @@ func (e *Executor) openServiceNetwork(
 	a *jobdir.Attempt,
 	network string,
 	images jobImages,
-	binds []container.Bind,
 	out io.Writer,
 ) (s *serviceNetwork, err error) {
 	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
@@ -104,7 +103,7 @@ func (e *Executor) openServiceNetwork(
 	}
 
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
-	s.binds = binds
+	s.mounts = e.cfg.HostMounts
 	a.SetKindState(s)
 	a.DeferCleanup(s.stopServices)
 	if !e.cfg.Networks.IsPrivate(network) {
@@ -229,7 +228,6 @@ func (s *serviceNetwork) runService(
 	command := container.Command{
 		Argv:    wanted.GetArgs(),
 		Env:     bypassProxy(env, s.names),
-		Binds:   s.binds,
 		Options: r.Options,
 		OnStart: func(listProcesses func() []int) {
 			once.Do(func() { v.listProcesses = listProcesses; v.enterState(serviceStarted) })
@@ -256,6 +254,9 @@ func (s *serviceNetwork) runService(
 		case <-s.life.Done(): // If the other service fails, the attempt fails too, and calls stopServices.
 			return exit, context.Cause(s.life)
 		}
+	}
+	if command.Binds, err = s.mounts.listBinds(s.life); err != nil {
+		return exit, err
 	}
 	command.Join = s.joinNetwork(v.after)
 	return c.Run(s.life, command, v.output)
