@@ -1,6 +1,9 @@
 package failure
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // gapMark stands in an excerpt for the lines that it leaves out.
 const gapMark = "[lines left out]"
@@ -29,11 +32,31 @@ type Excerpt struct {
 
 	// These are the positions of the whole error's first and last line. 0 means the same as in Lines.
 	start, end int
+
+	titles []Line // those of Lines that name the failed tests
 }
 
-// Rows returns the lines to show, without the indentation that all of them share. A row with the
-// number 0 marks each place where lines are left out.
-func (e Excerpt) Rows() (rows []Line) {
+// Rows returns the lines to show, without the indentation that all of them share. They begin with the failed
+// tests' names, also where go test -v prints those last. A row with the number 0 marks each place where lines
+// are left out.
+func (e Excerpt) Rows() []Line {
+	rows := e.markGaps()
+	if len(e.titles) == 0 || e.titles[0].Number == e.Lines[0].Number {
+		return rows
+	}
+	var titles, rest []Line
+	for _, row := range rows {
+		if slices.ContainsFunc(e.titles, func(title Line) bool { return title.Number == row.Number }) {
+			titles = append(titles, row)
+		} else {
+			rest = append(rest, row)
+		}
+	}
+	return append(titles, slices.Compact(rest)...) // two gaps may now be adjacent
+}
+
+// markGaps returns the rows in the order of the log.
+func (e Excerpt) markGaps() (rows []Line) {
 	indent := maxWidth
 	for _, l := range e.Lines {
 		indent = min(indent, len(l.Text)-len(strings.TrimLeft(l.Text, " ")))

@@ -29,6 +29,9 @@ func TestExcerptOfALongDiffNamesTheTest(t *testing.T) {
 				t.Errorf("go test %s: the excerpt lacks %q", c.flags, want)
 			}
 		}
+		if !strings.HasPrefix(text, "--- FAIL: Test") {
+			t.Errorf("go test %s: the excerpt does not begin with the test's name", c.flags)
+		}
 		if len(e.Lines) > maxLines || e.File != "cart_test.go" || e.FileLine != c.line {
 			t.Errorf("go test %s: %d lines, at %s:%d", c.flags, len(e.Lines), e.File, e.FileLine)
 		}
@@ -55,7 +58,7 @@ func TestExcerptMarksEachGap(t *testing.T) {
 		},
 		"the beginning": {
 			slices.Concat([]string{"=== RUN   TestA"}, numbered("    a_test.go:5: %d", 1, 9), assertion, result),
-			slices.Concat(gap, numbered("    a_test.go:5: %d", 4, 9), assertion, result),
+			slices.Concat(result, gap, numbered("    a_test.go:5: %d", 4, 9), assertion),
 		},
 		"a compiler's notes": {
 			slices.Concat(compiler, numbered("note %d", 1, 16)),

@@ -259,7 +259,7 @@ func (f *goFailure) isExampleOutput(text []byte) bool {
 // excerpt returns at most maxLines lines: those that name the failed tests, and those around the line to look
 // at first.
 func (f *goFailure) excerpt() Excerpt {
-	e := Excerpt{IsError: true, Line: f.findAnchor(), end: f.end}
+	e := Excerpt{IsError: true, Line: f.findAnchor(), end: f.end, titles: f.results}
 	titles := slices.Clone(f.results)
 	body := slices.Clone(f.panic)
 	var heading Line // the first line of the first long message
