@@ -73,6 +73,59 @@ func (ClaimResult) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_client_proto_rawDescGZIP(), []int{0}
 }
 
+// WaitCause says what a queued job waits for, if other jobs are not the reason.
+type WaitCause int32
+
+const (
+	WaitCause_WAIT_CAUSE_UNSPECIFIED     WaitCause = 0
+	WaitCause_WAIT_CAUSE_NO_WORKER       WaitCause = 1 // no connected worker can run the job
+	WaitCause_WAIT_CAUSE_INACTIVE_WORKER WaitCause = 2 // the workers that it waits for are paused, or take no jobs for another reason
+	WaitCause_WAIT_CAUSE_ABSENT_WORKER   WaitCause = 3 // it waits a short time for a worker to connect again
+)
+
+// Enum value maps for WaitCause.
+var (
+	WaitCause_name = map[int32]string{
+		0: "WAIT_CAUSE_UNSPECIFIED",
+		1: "WAIT_CAUSE_NO_WORKER",
+		2: "WAIT_CAUSE_INACTIVE_WORKER",
+		3: "WAIT_CAUSE_ABSENT_WORKER",
+	}
+	WaitCause_value = map[string]int32{
+		"WAIT_CAUSE_UNSPECIFIED":     0,
+		"WAIT_CAUSE_NO_WORKER":       1,
+		"WAIT_CAUSE_INACTIVE_WORKER": 2,
+		"WAIT_CAUSE_ABSENT_WORKER":   3,
+	}
+)
+
+func (x WaitCause) Enum() *WaitCause {
+	p := new(WaitCause)
+	*p = x
+	return p
+}
+
+func (x WaitCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_client_proto_enumTypes[1].Descriptor()
+}
+
+func (WaitCause) Type() protoreflect.EnumType {
+	return &file_weir_v1_client_proto_enumTypes[1]
+}
+
+func (x WaitCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitCause.Descriptor instead.
+func (WaitCause) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{1}
+}
+
 type SubmitRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Seq    uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // SubmitStream: returned in the reply
@@ -796,6 +849,7 @@ type ExplainReply struct {
 	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of this job in the backlog; under SHARE_RULE_LOAD, only jobs of the same client
 	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // a one-line explanation for the user
 	Details       []string               `protobuf:"bytes,4,rep,name=details,proto3" json:"details,omitempty"`
+	Cause         WaitCause              `protobuf:"varint,5,opt,name=cause,proto3,enum=weir.v1.WaitCause" json:"cause,omitempty"` // for a queued job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +910,13 @@ func (x *ExplainReply) GetDetails() []string {
 		return x.Details
 	}
 	return nil
+}
+
+func (x *ExplainReply) GetCause() WaitCause {
+	if x != nil {
+		return x.Cause
+	}
+	return WaitCause_WAIT_CAUSE_UNSPECIFIED
 }
 
 type CancelRequest struct {
@@ -1455,12 +1516,13 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\vlost_claims\x18\x06 \x03(\v2\x11.weir.v1.JobClaimR\n" +
 	"lostClaims\" \n" +
 	"\x0eExplainRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\"p\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\"\x9a\x01\n" +
 	"\fExplainReply\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12\x18\n" +
-	"\adetails\x18\x04 \x03(\tR\adetails\"O\n" +
+	"\adetails\x18\x04 \x03(\tR\adetails\x12(\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x12.weir.v1.WaitCauseR\x05cause\"O\n" +
 	"\rCancelRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -1506,7 +1568,12 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\vClaimResult\x12\x1c\n" +
 	"\x18CLAIM_RESULT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14CLAIM_RESULT_GRANTED\x10\x01\x12\x1e\n" +
-	"\x1aCLAIM_RESULT_HELD_BY_OTHER\x10\x022\x90\x05\n" +
+	"\x1aCLAIM_RESULT_HELD_BY_OTHER\x10\x02*\x7f\n" +
+	"\tWaitCause\x12\x1a\n" +
+	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14WAIT_CAUSE_NO_WORKER\x10\x01\x12\x1e\n" +
+	"\x1aWAIT_CAUSE_INACTIVE_WORKER\x10\x02\x12\x1c\n" +
+	"\x18WAIT_CAUSE_ABSENT_WORKER\x10\x032\x90\x05\n" +
 	"\n" +
 	"JobService\x126\n" +
 	"\x06Submit\x12\x16.weir.v1.SubmitRequest\x1a\x14.weir.v1.SubmitReply\x12@\n" +
@@ -1534,81 +1601,83 @@ func file_weir_v1_client_proto_rawDescGZIP() []byte {
 	return file_weir_v1_client_proto_rawDescData
 }
 
-var file_weir_v1_client_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_weir_v1_client_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_weir_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_weir_v1_client_proto_goTypes = []any{
 	(ClaimResult)(0),            // 0: weir.v1.ClaimResult
-	(*SubmitRequest)(nil),       // 1: weir.v1.SubmitRequest
-	(*JobClaim)(nil),            // 2: weir.v1.JobClaim
-	(*SubmitReply)(nil),         // 3: weir.v1.SubmitReply
-	(*SubmitError)(nil),         // 4: weir.v1.SubmitError
-	(*GetJobRequest)(nil),       // 5: weir.v1.GetJobRequest
-	(*ListJobsRequest)(nil),     // 6: weir.v1.ListJobsRequest
-	(*ListJobsReply)(nil),       // 7: weir.v1.ListJobsReply
-	(*ExplainRequest)(nil),      // 8: weir.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 9: weir.v1.ExplainReply
-	(*CancelRequest)(nil),       // 10: weir.v1.CancelRequest
-	(*WatchRequest)(nil),        // 11: weir.v1.WatchRequest
-	(*JobEvent)(nil),            // 12: weir.v1.JobEvent
-	(*ReadLogRequest)(nil),      // 13: weir.v1.ReadLogRequest
-	(*LogData)(nil),             // 14: weir.v1.LogData
-	(*WatchSettledRequest)(nil), // 15: weir.v1.WatchSettledRequest
-	(*SettledJobs)(nil),         // 16: weir.v1.SettledJobs
-	(*JobSpec)(nil),             // 17: weir.v1.JobSpec
-	(*RequestKey)(nil),          // 18: weir.v1.RequestKey
-	(*JobAbout)(nil),            // 19: weir.v1.JobAbout
-	(JobState)(0),               // 20: weir.v1.JobState
-	(OutcomeKind)(0),            // 21: weir.v1.OutcomeKind
-	(*Job)(nil),                 // 22: weir.v1.Job
-	(LogLoss)(0),                // 23: weir.v1.LogLoss
-	(*WatchEventsRequest)(nil),  // 24: weir.v1.WatchEventsRequest
-	(*ReportPoolRequest)(nil),   // 25: weir.v1.ReportPoolRequest
-	(*Events)(nil),              // 26: weir.v1.Events
-	(*PoolReport)(nil),          // 27: weir.v1.PoolReport
+	(WaitCause)(0),              // 1: weir.v1.WaitCause
+	(*SubmitRequest)(nil),       // 2: weir.v1.SubmitRequest
+	(*JobClaim)(nil),            // 3: weir.v1.JobClaim
+	(*SubmitReply)(nil),         // 4: weir.v1.SubmitReply
+	(*SubmitError)(nil),         // 5: weir.v1.SubmitError
+	(*GetJobRequest)(nil),       // 6: weir.v1.GetJobRequest
+	(*ListJobsRequest)(nil),     // 7: weir.v1.ListJobsRequest
+	(*ListJobsReply)(nil),       // 8: weir.v1.ListJobsReply
+	(*ExplainRequest)(nil),      // 9: weir.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 10: weir.v1.ExplainReply
+	(*CancelRequest)(nil),       // 11: weir.v1.CancelRequest
+	(*WatchRequest)(nil),        // 12: weir.v1.WatchRequest
+	(*JobEvent)(nil),            // 13: weir.v1.JobEvent
+	(*ReadLogRequest)(nil),      // 14: weir.v1.ReadLogRequest
+	(*LogData)(nil),             // 15: weir.v1.LogData
+	(*WatchSettledRequest)(nil), // 16: weir.v1.WatchSettledRequest
+	(*SettledJobs)(nil),         // 17: weir.v1.SettledJobs
+	(*JobSpec)(nil),             // 18: weir.v1.JobSpec
+	(*RequestKey)(nil),          // 19: weir.v1.RequestKey
+	(*JobAbout)(nil),            // 20: weir.v1.JobAbout
+	(JobState)(0),               // 21: weir.v1.JobState
+	(OutcomeKind)(0),            // 22: weir.v1.OutcomeKind
+	(*Job)(nil),                 // 23: weir.v1.Job
+	(LogLoss)(0),                // 24: weir.v1.LogLoss
+	(*WatchEventsRequest)(nil),  // 25: weir.v1.WatchEventsRequest
+	(*ReportPoolRequest)(nil),   // 26: weir.v1.ReportPoolRequest
+	(*Events)(nil),              // 27: weir.v1.Events
+	(*PoolReport)(nil),          // 28: weir.v1.PoolReport
 }
 var file_weir_v1_client_proto_depIdxs = []int32{
-	17, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
-	18, // 1: weir.v1.SubmitRequest.key:type_name -> weir.v1.RequestKey
-	19, // 2: weir.v1.SubmitRequest.about:type_name -> weir.v1.JobAbout
-	2,  // 3: weir.v1.SubmitRequest.claim:type_name -> weir.v1.JobClaim
-	4,  // 4: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
+	18, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
+	19, // 1: weir.v1.SubmitRequest.key:type_name -> weir.v1.RequestKey
+	20, // 2: weir.v1.SubmitRequest.about:type_name -> weir.v1.JobAbout
+	3,  // 3: weir.v1.SubmitRequest.claim:type_name -> weir.v1.JobClaim
+	5,  // 4: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
 	0,  // 5: weir.v1.SubmitReply.claim:type_name -> weir.v1.ClaimResult
-	20, // 6: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
-	21, // 7: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
-	2,  // 8: weir.v1.ListJobsRequest.claims:type_name -> weir.v1.JobClaim
-	22, // 9: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
-	2,  // 10: weir.v1.ListJobsReply.lost_claims:type_name -> weir.v1.JobClaim
-	22, // 11: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
-	22, // 12: weir.v1.JobEvent.job:type_name -> weir.v1.Job
-	23, // 13: weir.v1.LogData.loss:type_name -> weir.v1.LogLoss
-	21, // 14: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
-	1,  // 15: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
-	1,  // 16: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
-	5,  // 17: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
-	6,  // 18: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
-	8,  // 19: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
-	10, // 20: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
-	11, // 21: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
-	13, // 22: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
-	15, // 23: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
-	24, // 24: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
-	25, // 25: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
-	3,  // 26: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
-	3,  // 27: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
-	22, // 28: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
-	7,  // 29: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
-	9,  // 30: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
-	22, // 31: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
-	12, // 32: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
-	14, // 33: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
-	16, // 34: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
-	26, // 35: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
-	27, // 36: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
-	26, // [26:37] is the sub-list for method output_type
-	15, // [15:26] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	21, // 6: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
+	22, // 7: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
+	3,  // 8: weir.v1.ListJobsRequest.claims:type_name -> weir.v1.JobClaim
+	23, // 9: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
+	3,  // 10: weir.v1.ListJobsReply.lost_claims:type_name -> weir.v1.JobClaim
+	23, // 11: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
+	1,  // 12: weir.v1.ExplainReply.cause:type_name -> weir.v1.WaitCause
+	23, // 13: weir.v1.JobEvent.job:type_name -> weir.v1.Job
+	24, // 14: weir.v1.LogData.loss:type_name -> weir.v1.LogLoss
+	22, // 15: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
+	2,  // 16: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
+	2,  // 17: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
+	6,  // 18: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
+	7,  // 19: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
+	9,  // 20: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
+	11, // 21: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
+	12, // 22: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
+	14, // 23: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
+	16, // 24: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
+	25, // 25: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
+	26, // 26: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
+	4,  // 27: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
+	4,  // 28: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
+	23, // 29: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
+	8,  // 30: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
+	10, // 31: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
+	23, // 32: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
+	13, // 33: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
+	15, // 34: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
+	17, // 35: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
+	27, // 36: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
+	28, // 37: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
+	27, // [27:38] is the sub-list for method output_type
+	16, // [16:27] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_client_proto_init() }
@@ -1625,7 +1694,7 @@ func file_weir_v1_client_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_client_proto_rawDesc), len(file_weir_v1_client_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,

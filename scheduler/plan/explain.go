@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/kindname"
 	"github.com/weirbuild/weir/internal/text/plural"
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // This file explains to a user why a job waits. It takes no part in scheduling, and changes only its own caches.
@@ -19,6 +20,7 @@ import (
 type Reason struct {
 	Why     string   // one line
 	Details []string // further facts, a line each
+	Cause   pb.WaitCause
 }
 
 // Explain says why a queued job waits. ahead is the number of jobs ahead of this one in the backlog.
@@ -27,8 +29,22 @@ func (e *Explainer) Explain(id fsm.JobID, ahead int) Reason {
 	r := Reason{Why: e.Why(id, ahead)}
 	if j, ok := e.pool.jobs[id]; ok {
 		r.Details = append(e.explainRequest(j), e.explainDetails(j)...)
+		r.Cause = e.findCause(j)
 	}
 	return r
+}
+
+// findCause returns what keeps a job waiting, whatever other jobs do.
+func (e *Explainer) findCause(j *job) pb.WaitCause {
+	switch {
+	case j.place == awaiting:
+		return pb.WaitCause_WAIT_CAUSE_ABSENT_WORKER
+	case j.place == granted, j.place == reserved, j.hasSlotReservation():
+		return pb.WaitCause_WAIT_CAUSE_UNSPECIFIED
+	case e.pool.awaitsUnready(j.class):
+		return pb.WaitCause_WAIT_CAUSE_INACTIVE_WORKER
+	}
+	return e.classCapacity(j.class).cause
 }
 
 // Why returns only the first line of Explain. Calling Why for many jobs is cheap: the workers are scanned
@@ -104,8 +120,9 @@ func (e *Explainer) explainDetails(j *job) []string {
 
 // capacity describes the workers that can run a class's jobs, and how busy those workers are.
 type capacity struct {
-	generation           uint64 // the Explainer.capacityGeneration at the time of the scan
-	unavailable          string // why no worker can run the jobs; empty if some worker can
+	generation           uint64       // the Explainer.capacityGeneration at the time of the scan
+	unavailable          string       // why no worker can run the jobs; empty if some worker can
+	cause                pb.WaitCause // of unavailable
 	workers, slots, busy int
 }
 
@@ -114,8 +131,8 @@ func (e *Explainer) classCapacity(c *class) *capacity {
 	if c.capacity.generation == e.capacityGeneration {
 		return &c.capacity
 	}
-	suitable, whyNone := e.suitableWorkers(c)
-	c.capacity = capacity{generation: e.capacityGeneration, unavailable: whyNone, workers: len(suitable)}
+	suitable, whyNone, cause := e.suitableWorkers(c)
+	c.capacity = capacity{generation: e.capacityGeneration, unavailable: whyNone, cause: cause, workers: len(suitable)}
 	for _, w := range suitable {
 		c.capacity.slots += w.slots
 		c.capacity.busy += min(w.slots-w.freeSlots(), w.slots)
@@ -182,13 +199,13 @@ func (e *Explainer) isKeyHeldByOthers(j *job, lim *limit) bool {
 	return slices.ContainsFunc(h.clients, func(client string) bool { return client != j.client })
 }
 
-// suitableWorkers returns the active workers that can run the class's jobs, or why there are none. The workers pass
-// one filter after another: connection, kind of job, key for secrets, labels, features, size and activity. The first
+// capableWorkers returns the connected workers that could run the class's jobs, or why there are none. The workers pass
+// one filter after another: connection, kind of job, key for secrets, labels, features and size. The first
 // filter that leaves no worker gives the reason.
-func (e *Explainer) suitableWorkers(c *class) (suitable []*worker, why string) {
+func (e *Explainer) capableWorkers(c *class) (candidates []*worker, why string) {
 	connected := 0
 	acceptingKind := 0
-	var withKey, candidates []*worker
+	var withKey []*worker
 	for _, w := range e.pool.workers {
 		if !w.connected || !c.allowsWorker(w.name) {
 			continue
@@ -229,19 +246,29 @@ func (e *Explainer) suitableWorkers(c *class) (suitable []*worker, why string) {
 	if len(candidates) == 0 {
 		return nil, e.explainReturnWait(c)
 	}
+	return candidates, ""
+}
+
+// suitableWorkers returns the capable workers that take the class's jobs now, or why there are none.
+func (e *Explainer) suitableWorkers(c *class) (suitable []*worker, why string, cause pb.WaitCause) {
+	candidates, why := e.capableWorkers(c)
+	if len(candidates) == 0 {
+		return nil, why, pb.WaitCause_WAIT_CAUSE_NO_WORKER
+	}
 	for _, w := range candidates {
 		if w.isActive() && !c.avoidsWorker(w) {
 			suitable = append(suitable, w)
 		}
 	}
 	if len(suitable) > 0 {
-		return suitable, ""
+		return suitable, "", pb.WaitCause_WAIT_CAUSE_UNSPECIFIED
 	}
+	cause = pb.WaitCause_WAIT_CAUSE_INACTIVE_WORKER
 	if len(candidates) == 1 {
-		return nil, fmt.Sprintf("the only suitable worker, %q, %s", candidates[0].name, candidates[0].inactive)
+		return nil, fmt.Sprintf("the only suitable worker, %q, %s", candidates[0].name, candidates[0].inactive), cause
 	}
 	first := slices.MinFunc(candidates, func(a, b *worker) int { return strings.Compare(a.name, b.name) })
-	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(candidates), first.name, first.inactive)
+	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(candidates), first.name, first.inactive), cause
 }
 
 // kindSettings says for each kind of job which option asks for it, and which setting a worker needs.

@@ -68,7 +68,7 @@ func (e *Explainer) explainExtraSlots(c *class) []string {
 	if !c.interactive {
 		return nil
 	}
-	workers, _ := e.suitableWorkers(c)
+	workers, _, _ := e.suitableWorkers(c)
 	if slices.ContainsFunc(workers, c.reservesMemoryOn) {
 		return []string{"a command with --memory cannot use extra slots, which have no memory of their own"}
 	}

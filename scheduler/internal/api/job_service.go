@@ -198,11 +198,13 @@ func (s *jobService) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.E
 	if err := s.Leader.AwaitPlanner(ctx); err != nil {
 		return nil, err
 	}
-	ahead, why, details, err := s.Leader.Explain(fsm.JobID(req.Id))
+	reply, err := s.Leader.Explain(fsm.JobID(req.Id))
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ExplainReply{Job: job, Ahead: uint64(ahead), Why: why, Details: append(details, s.Files.ExplainJob(ctx, job)...)}, nil
+	reply.Job = job
+	reply.Details = append(reply.Details, s.Files.ExplainJob(ctx, job)...)
+	return reply, nil
 }
 
 // Cancel ends a waiting job, and asks the worker to stop a running one.

@@ -333,7 +333,11 @@ func (r *reader) waitToRetry(ctx context.Context, cause error) error {
 		return cause
 	}
 	if time.Since(r.unservedSince) > time.Second {
-		if err := r.sendNote("waiting for the rest of the log: %v", cause); err != nil {
+		note := "waiting for the rest of the log: " + cause.Error()
+		if _, hasLeader := r.Leader(); !hasLeader || errors.Is(cause, raftnode.ErrNotLeader) {
+			note = "waiting for the cluster's leader, to read the rest of the log"
+		}
+		if err := r.sendNote("%s", note); err != nil {
 			return err
 		}
 	}

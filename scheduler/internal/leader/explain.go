@@ -13,33 +13,34 @@ import (
 )
 
 // explainJob says why a job waits, or where it runs.
-func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string, err error) {
+func (t *term) explainJob(id fsm.JobID) (*pb.ExplainReply, error) {
 	j, ahead, err := t.findJob(id)
 	if err != nil {
-		return 0, "", nil, err
+		return nil, err
 	}
+	var r plan.Reason
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
-		ahead, why, details = t.explainQueued(j, ahead)
+		ahead, r = t.explainQueued(j, ahead)
 		if last := j.Last(); last != nil {
-			details = append(details, "previously, "+last.End())
+			r.Details = append(r.Details, "previously, "+last.End())
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
-		why = t.backoffReason(j)
-		details = t.explainBlame(j)
+		r.Why = t.backoffReason(j)
+		r.Details = t.explainBlame(j)
 		if j.AwaitsArtifacts() {
-			details = append(details, explainArtifactWait(j))
+			r.Details = append(r.Details, explainArtifactWait(j))
 		}
 	case pb.JobState_JOB_STATE_RUNNING:
-		why, details = t.explainRunning(j)
-		details = append(details, t.explainBlame(j)...)
+		r.Why, r.Details = t.explainRunning(j)
+		r.Details = append(r.Details, t.explainBlame(j)...)
 	default:
-		why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
+		r.Why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
 		if last := j.Last(); last != nil && plan.MayBeWorkersFault(j, last.No, j.Outcome) {
-			details = t.explainBlame(j)
+			r.Details = t.explainBlame(j)
 		}
 	}
-	return ahead, why, details, nil
+	return &pb.ExplainReply{Ahead: uint64(ahead), Why: r.Why, Details: r.Details, Cause: r.Cause}, nil
 }
 
 func (t *term) findJob(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
@@ -101,16 +102,19 @@ func (p *pool) countAhead(id fsm.JobID, inState int) int {
 	return p.plan.Explainer().CountAhead(id, inState)
 }
 
-func (t *term) explainQueued(j *fsm.Job, inState int) (ahead int, why string, details []string) {
+func (t *term) explainQueued(j *fsm.Job, inState int) (ahead int, r plan.Reason) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, held := t.poolBlockReason(j)
 	ahead = p.countAhead(j.ID, inState)
-	if held != "" {
-		return ahead, held, nil
+	if p != nil {
+		r = p.plan.Explainer().Explain(j.ID, ahead)
 	}
-	r := p.plan.Explainer().Explain(j.ID, ahead)
-	return ahead, r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
+	if held != "" {
+		return ahead, plan.Reason{Why: held, Cause: r.Cause}
+	}
+	r.Details = slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
+	return ahead, r
 }
 
 // explainMissingCache returns a line of explanation if no worker has a cache for the job's hint.

@@ -150,7 +150,8 @@ func (c *cluster) awaitLoopRound() {
 func (c *cluster) explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
 	c.t.Helper()
 	c.awaitLoopRound()
-	return c.leader.Explain(id)
+	r, err := c.leader.Explain(id)
+	return int(r.GetAhead()), r.GetWhy(), r.GetDetails(), err
 }
 
 func isRefusal(err error, kind fsm.Kind) bool {

@@ -246,10 +246,10 @@ func (l *Leader) AwaitPlanner(ctx context.Context) error {
 
 // Explain says why a job waits, or where it runs, and how many jobs are ahead of
 // it. For an unknown job the error is a *fsm.Refusal.
-func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
+func (l *Leader) Explain(id fsm.JobID) (*pb.ExplainReply, error) {
 	t, err := l.currentTerm()
 	if err != nil {
-		return 0, "", nil, err
+		return nil, err
 	}
 	return t.explainJob(id)
 }

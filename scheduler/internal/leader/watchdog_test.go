@@ -20,7 +20,7 @@ func TestStuckLeaderIsUnreadyUntilItRecovers(t *testing.T) {
 	unlock := sync.OnceFunc(term.mu.Unlock)
 	defer unlock()
 	c.eventually("the node is unready", func() bool { return node.Status().Why == stuckReason })
-	if _, _, _, err := c.leader.Explain(1); !errors.Is(err, raftnode.ErrNotLeader) {
+	if _, err := c.leader.Explain(1); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("a call that needs the lock: %v", err)
 	}
 	unlock()
