@@ -24,6 +24,10 @@ func (s *Server) actionHandler(do actionFunc) http.Handler {
 			return err
 		}
 		if !v.hasValidCSRFToken(r) {
+			if path := pathAfterLostCancellation(r); path != "" {
+				http.Redirect(w, r, s.root+path, http.StatusSeeOther)
+				return nil
+			}
 			return errStaleForm
 		}
 		if n := len(r.PostFormValue("reason")); n > maxReasonBytes {

@@ -170,6 +170,18 @@ func parseBadgeQuery(r *http.Request, hint string) jobsQuery {
 // result says nothing about that build. Any client can use any hint, so only a URL that names a
 // client can be trusted.
 func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
+	own, err := queryLastFinishedJob(r, v, hint)
+	if err != nil || v.asPublic == nil {
+		return own, err
+	}
+	// The cluster refuses no search, but leaves out the jobs that the viewer's own capability may not read.
+	if public, _ := queryLastFinishedJob(r, v.asPublic, hint); public.GetId() > own.GetId() {
+		return public, nil
+	}
+	return own, nil
+}
+
+func queryLastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	q := parseBadgeQuery(r, hint)
 	if q.Client == "" && r.Form.Has("client") {
 		return nil, fmt.Errorf("%w: the client in the address is empty; name the one whose builds to show", errBadRequest)

@@ -157,6 +157,10 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 			return nil, err
 		}
 	}
+	notice := ""
+	if isAfterLostCancellation(r) && !j.CancelRequested && j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
+		notice = "Your sign-in had ended, so the job was not cancelled."
+	}
 	return &page{
 		view:       "job",
 		Title:      fmt.Sprintf("Job %d %s", j.Id, ui.State(j)),
@@ -164,6 +168,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		RefreshMs:  live,
 		FullWindow: true,
 		Data:       d,
+		Notice:     notice,
 	}, nil
 }
 

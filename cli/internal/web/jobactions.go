@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 const maxBulk = 200 // jobs that one form may change
@@ -116,6 +117,33 @@ type unchangedError struct{ why string }
 
 func (e *unchangedError) Error() string { return e.why }
 
+// notCancelledParam marks the page to which a visitor returns whose sign-in had ended when they cancelled jobs.
+const notCancelledParam = "not-cancelled"
+
+// pathAfterLostCancellation returns the page that says that a form has cancelled nothing. It returns "" unless the
+// request is such a form, from a page of somebody who was signed in.
+func pathAfterLostCancellation(r *http.Request) string {
+	if r.Pattern != "POST /jobs" || parseForm(r) != nil || r.PostFormValue("csrf") == "" {
+		return ""
+	}
+	ids, err := parseJobIDs(r.PostForm["job"])
+	if err != nil || !slices.Contains([]string{"ask-to-cancel", "cancel"}, r.PostFormValue("do")) {
+		return ""
+	}
+	if len(ids) == 1 {
+		return fmt.Sprint("/job/", ids[0], "?", notCancelledParam, "=1")
+	}
+	filter := r.URL.Query()
+	filter.Set(notCancelledParam, "1")
+	return "/jobs?" + filter.Encode()
+}
+
+// isAfterLostCancellation reports whether a page should say that a cancellation has not happened. A refresh keeps the notice
+// that the page has.
+func isAfterLostCancellation(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.URL.Query().Has(notCancelledParam) && r.Header.Get(liveHeader) == ""
+}
+
 // changeJobs cancels or reruns the selected jobs, or redirects to the page that asks first.
 func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
 	ids, err := parseJobIDs(r.PostForm["job"])
@@ -166,7 +194,7 @@ func changeEachJob(
 		case err == nil:
 			show = done.show
 			counts[done.effect]++
-		case len(ids) == 1 && !isUnchanged:
+		case len(ids) == 1 && !isUnchanged, client.Reason(err) == reason.Unauthenticated:
 			return "", "", err
 		default:
 			refused = append(refused, fmt.Sprintf("%d: %s", id, client.Message(err)))
@@ -201,6 +229,8 @@ func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (jobC
 	}
 	after, err := v.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: r.PostFormValue("reason")})
 	switch {
+	case client.Reason(err) == reason.Refused: // the job has ended in another way
+		return jobChange{}, &unchangedError{client.Message(err)}
 	case err != nil:
 		return jobChange{}, err
 	case before.State == pb.JobState_JOB_STATE_SETTLED:

@@ -7,7 +7,11 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
+	"github.com/chromedp/chromedp"
+
+	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
@@ -107,6 +111,9 @@ func testCancelNotice(w *world, ci capability.Capability) {
 	cancel(fmt.Sprintf("job=%d&job=%d&job=%d", waiting, earlier, succeeded),
 		fmt.Sprintf("1 job was cancelled. Not done: %d: it had already been cancelled; %d: ", earlier, succeeded))
 	cancel(fmt.Sprint("job=", waiting), fmt.Sprintf("Not done: %d: it had already been cancelled", waiting))
+	cancel(fmt.Sprint("job=", succeeded), fmt.Sprintf("Not done: %d: ", succeeded))
+	w.waitForValue("location.pathname + "+noticeText, fmt.Sprintf("/job/%dNot done", succeeded))
+	w.waitForValue(noticeText, "has already ended: succeeded")
 
 	build := stubbornBuild{started: make(chan struct{}), released: make(chan struct{})}
 	w.startPool("stubborn", build)
@@ -117,6 +124,43 @@ func testCancelNotice(w *world, ci capability.Capability) {
 	w.waitForValue(`document.querySelector(".title .state").textContent`, "cancelling")
 	cancel(running, "Not done: ")
 	w.waitForValue(noticeText, "it had already been asked to stop")
+}
+
+// testLostCancellation checks that a job's page says that it was not cancelled if the sign-in had ended, on each kind of site.
+func testLostCancellation(w *world, ci capability.Capability) {
+	id := w.submit(ci, unrunnableJob(""))
+	for _, o := range []web.Options{{}, {PublicJobs: true}, {Public: true}} {
+		o.Capability, o.BaseURL = w.Admin, ownAddress
+		at, _ := w.serve(o)
+		w.open(fmt.Sprint(at, "/sign-in?next=/cancel?job=", id))
+		w.signInWithForm(ci)
+		eval[bool](w, `fetch("/sign-out", {method: "POST"}).then((r) => r.ok)`) // as in another tab
+		w.click("#confirm")
+		if !o.Public {
+			w.signInWithForm(ci)
+		}
+		w.waitForValue("location.pathname + "+noticeText, fmt.Sprintf("/job/%dYour sign-in had ended, so the job was not cancelled.", id))
+	}
+	w.waitForJobState(id, pb.JobState_JOB_STATE_QUEUED)
+	w.open("about:blank") // the sites are about to stop
+}
+
+// testEnterKeepsPause checks that Enter in the field for the reason pauses a worker, but does not unpause it.
+func testEnterKeepsPause(w *world) {
+	w.StartWorker(w.NewPool("enter", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}), "enter", "w5", 1, w.builds)
+	w.Wait("the worker's page", func() bool {
+		_, err := w.admin.Admin().ShowWorker(w.Context(), &pb.ShowWorkerRequest{Pool: "enter", Name: "w5"})
+		return err == nil
+	})
+	w.open("/worker/enter/w5")
+	w.runInBrowser(chromedp.SendKeys("#reason", "new disk\r"))
+	w.waitForValue(noticeText, "gets no new jobs")
+	eval[bool](w, `addEventListener("submit", (e) => { e.preventDefault(); window.submitted = true; }), true`)
+	w.runInBrowser(chromedp.SendKeys("#reason", "\rtyped"))
+	w.waitForValue(`document.getElementById("reason").value`, "typed")
+	if eval[bool](w, "Boolean(window.submitted)") {
+		w.t.Error("Enter has submitted the form of a paused worker")
+	}
 }
 
 // stubbornBuild is one build that goes on until it is released, even if it is cancelled.

@@ -104,7 +104,7 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		Query:    r.FormValue("q"),
 	}
 	if state.Err != nil {
-		d.Why = v.describeError(state.Err)
+		d.Why = v.describeLogError(state.Err)
 		d.Indexed = true
 		if code, _ := classifyError(state.Err); code == http.StatusGone {
 			d.Why = "the log is no longer kept"
@@ -144,6 +144,15 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		}
 	}
 	return d, err
+}
+
+// describeLogError says why a log cannot be read, for the one line below it. The overview says more about a cluster
+// that does not answer.
+func (v *viewer) describeLogError(err error) string {
+	if code, title := classifyError(err); code == http.StatusServiceUnavailable {
+		return title
+	}
+	return v.describeError(err)
 }
 
 // redactState hides the cluster's note about an incomplete log from viewers who may see only jobs,
@@ -344,7 +353,7 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 		hasNews := state.Bytes != sent || state.Why != why || state.Complete
 		switch {
 		case state.Err != nil:
-			return send("event: trouble\ndata: %s\n\n", oneLine(v.describeError(state.Err)))
+			return send("event: trouble\ndata: %s\n\n", oneLine(v.describeLogError(state.Err)))
 		case state.Indexed && hasNews:
 			// Go back to the first line that the job has overwritten since, but at most one page.
 			if line, ok := log.FirstRedrawn(sent); ok && !behind {

@@ -4,10 +4,15 @@ package web_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
 // visibleLines is an expression for the lines of the log that can be seen.
@@ -47,12 +52,70 @@ func testFailure(w *world, ci capability.Capability) {
 
 // testLongDiff checks that the first error of a real go test names the test, and marks the lines that it leaves out.
 func testLongDiff(w *world, ci capability.Capability) {
-	id := w.submit(ci, scriptedJob(testenv.FailWithLongDiff(w.t, "-v")+"fail\n"))
-	w.waitForCompleteLog(id)
-	w.open(fmt.Sprint("/job/", id))
-	w.waitForValue(`document.querySelector("#failure mark")?.textContent`, "cart_test.go:24: prices mismatch")
-	w.waitForValue(`document.querySelector("#failure pre").textContent`, "\n[lines left out]\n")
-	w.waitForValue(`document.querySelector("#failure pre").textContent`, "--- FAIL: TestPrices/in_euros")
+	for _, flag := range []string{"-v", "-json"} {
+		id := w.submit(ci, scriptedJob(testenv.FailWithLongDiff(w.t, flag)+"fail\n"))
+		w.waitForCompleteLog(id)
+		w.open(fmt.Sprint("/job/", id))
+		w.waitForValue(`document.querySelector("#failure mark")?.textContent`, "cart_test.go:24: prices mismatch")
+		w.waitForValue(`document.querySelector("#failure pre").textContent`, "\n[lines left out]\n")
+		w.waitForValue(`"^" + document.querySelector("#failure pre").textContent`, "^--- FAIL: TestPrices")
+	}
+}
+
+// isInView returns an expression that is true if a line of the log is inside both its pane and the window.
+func isInView(line int) string {
+	return fmt.Sprintf(`((row, pane) => row?.height > 0 && row.top >= Math.max(pane.top, 0) && row.bottom <= Math.min(pane.bottom, innerHeight))(
+		document.getElementById("L%d")?.getBoundingClientRect(), document.getElementById("log").getBoundingClientRect())`, line)
+}
+
+// testLateFailure checks that the box with the first error moves neither the lines of a link out of view, nor the
+// end of a log that the reader follows.
+func testLateFailure(w *world, ci capability.Capability) {
+	w.emulateDisplay("light", 1000)
+	failure := "--- FAIL: TestA (0.00s)\n" + strings.Repeat("    a_test.go:7: got 1, want 2\n", 20)
+	for hash, line := range map[string]int{"#L150": 150, "": 325} {
+		gate := fmt.Sprint("late", line)
+		w.open(fmt.Sprint("/job/", w.submit(ci, scriptedJob(failure+strings.Repeat("ok\n", 300)+"hold "+gate+"\nfail\n"))))
+		w.waitForValue(logText, "hold "+gate)
+		eval[bool](w, fmt.Sprintf("location.hash = %q, true", hash))
+		w.waitUntilTrue(isInView(min(line, 323)))
+		w.builds.Release(gate)
+		w.waitUntilTrue(`document.querySelector("#failure") && document.querySelector("#L325") && document.querySelector(".l.error")`)
+		w.waitUntilTrue(isInView(line))
+	}
+}
+
+// testEarlierAttempt checks that only the page of an earlier attempt says that it is one.
+func testEarlierAttempt(w *world, ci capability.Capability) {
+	config := &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds(), BackoffMs: 1, MaxBackoffMs: 1, Attempts: 2}
+	w.StartWorker(w.NewPool("twice", config), "twice", "w4", 1, w.builds)
+	spec := clustertest.Job("fail", "75")
+	spec.RetryExitCodes = []int32{75}
+	id := w.submitToPool(ci, "twice", spec)
+	w.waitForJobState(id, pb.JobState_JOB_STATE_SETTLED)
+	w.checkAccessibility(fmt.Sprint("/job/", id, "?attempt=1"))
+	w.waitForValue(`document.querySelector(".title + #earlier")?.innerText`, "attempt 1 of 2. The result above is the job's")
+	w.click("#earlier a")
+	w.waitUntilTrue(`document.getElementById("log")?.dataset.attempt === "2" && !document.getElementById("earlier")`)
+}
+
+// Without a quorum, the line below a log does not list the nodes' troubles.
+func TestLogStatusWithoutQuorum(t *testing.T) {
+	w := startWorld(t, 3)
+	w.open(fmt.Sprint("/job/", w.submit(w.NewClient("ci"), scriptedJob("hold quorum\n"))))
+	w.waitForValue(logText, "hold quorum")
+	eval[bool](w, `window.said = [], (status => new MutationObserver(() => said.push(status.textContent))
+		.observe(status, {childList: true}))(document.getElementById("logend")), true`)
+	leader := w.Leader()
+	follower := w.Nodes[slices.IndexFunc(w.Nodes, func(n *clustertest.Node) bool { return n != leader })]
+	leader.Crash()
+	follower.Crash()
+	w.waitForValue(`said.join("\n")`, "The cluster does not answer; trying again.")
+	for _, status := range eval[[]string](w, "said") {
+		if len(status) > 120 || strings.Contains(status, ". ") {
+			t.Errorf("the log's status is %q", status)
+		}
+	}
 }
 
 // testSearchAgain checks that repeating a search finds the lines that have arrived since, and goes on from the

@@ -71,6 +71,9 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	q := parseJobsQuery(in)
 	data := &jobsData{Query: q, Filter: q != jobsQuery{}}
 	p := &page{view: "jobs", Title: "Jobs", Command: q.commandLine(), Data: data}
+	if isAfterLostCancellation(r) {
+		p.Notice = "Your sign-in had ended, so no job was cancelled. Cancel the jobs again."
+	}
 	pools, err := listPools(r.Context(), v.connection)
 	if err != nil {
 		return nil, err
@@ -120,7 +123,11 @@ func jobToOpen(ctx context.Context, v *viewer, in url.Values) uint64 {
 	case in.Get("id") != "" || marked:
 		return id
 	case len(text) < 7 && text[0] != '0':
-		if _, err := readJob(ctx, v.connection, id); err == nil {
+		_, err := readJob(ctx, v.connection, id)
+		if isDenied(err) && v.asPublic != nil {
+			_, err = readJob(ctx, v.asPublic.connection, id)
+		}
+		if err == nil {
 			return id
 		}
 	}

@@ -15,10 +15,12 @@ type waitData struct {
 	Ahead   uint64   // how many jobs are ahead of the job in the queue
 	Details []string // more lines about Why
 
-	LacksLeader bool
-	LacksWorker bool // no connected worker can run the job
-	IsPaused    bool // the job's pool is paused
-	IsBackoff   bool // an attempt has ended, and the job is not yet back in the queue
+	LacksLeader    bool
+	LacksWorker    bool // no connected worker can run the job
+	AwaitsInactive bool // the workers that could run it take no jobs
+	AwaitsAbsent   bool // it waits for a worker to connect again
+	IsPaused       bool // the job's pool is paused
+	IsBackoff      bool // an attempt has ended, and the job is not yet back in the queue
 }
 
 // explainWait says why a job waits. It returns nil if the job is running or has finished.
@@ -31,22 +33,20 @@ func explainWait(ctx context.Context, v *viewer, j *pb.Job) (*waitData, error) {
 		return &waitData{Why: "the cluster has no leader, and starts no jobs until it has one", LacksLeader: true}, nil
 	}
 	pools, _ := listPools(ctx, v.connection) // on an error, the advice is only less exact
-	for _, p := range pools {
-		if p.Name == j.Pool && !d.IsBackoff {
-			d.IsPaused = p.Pause != nil
-			d.LacksWorker = lacksWorker(ctx, v, p, j)
-		}
-	}
-	if v.JobsOnly {
-		d.Why = describeWaitInPublic(j)
-		return d, nil
-	}
+	d.IsPaused = !d.IsBackoff && slices.ContainsFunc(pools, func(p *pb.Pool) bool { return p.Name == j.Pool && p.Pause != nil })
 	r, err := cachedQuery(ctx, v.connection, fmt.Sprint("explain ", j.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
 		return cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id})
 	})
+	d.LacksWorker = r.GetCause() == pb.WaitCause_WAIT_CAUSE_NO_WORKER
+	if v.JobsOnly {
+		d.Why = describeWaitInPublic(j)
+		return d, nil // after an error, only the warning is missing
+	}
 	d.Why = r.GetWhy()
 	d.Details = r.GetDetails()
-	if !d.LacksWorker { // otherwise the job's place does not matter
+	d.AwaitsInactive = r.GetCause() == pb.WaitCause_WAIT_CAUSE_INACTIVE_WORKER
+	d.AwaitsAbsent = r.GetCause() == pb.WaitCause_WAIT_CAUSE_ABSENT_WORKER
+	if r.GetCause() == pb.WaitCause_WAIT_CAUSE_UNSPECIFIED { // otherwise the job's place does not matter
 		d.Ahead = r.GetAhead()
 	}
 	return d, err
@@ -70,39 +70,4 @@ func describeWaitInPublic(j *pb.Job) string {
 // awaitsLateResult reports whether a job waits for the worker of its last attempt, not for another attempt.
 func awaitsLateResult(j *pb.Job) bool {
 	return j.State == pb.JobState_JOB_STATE_BACKOFF && j.NotBeforeMs == 0
-}
-
-// lacksWorker reports whether it is known that no connected worker of pool p can run a queued job.
-func lacksWorker(ctx context.Context, v *viewer, p *pb.Pool, j *pb.Job) bool {
-	if p.WorkersConnected == 0 || (p.Unrunnable > 0 && isUnrunnable(ctx, v.connection, j)) {
-		return true
-	}
-	mayListWorkers := !v.OwnJobsOnly()
-	if !mayListWorkers || len(j.Spec.GetLabels()) == 0 || p.WorkersConnected == p.WorkersKnown {
-		return false
-	}
-	// The cluster does not count a job as unrunnable if a disconnected worker has its labels.
-	query := func(ctx context.Context, cl *client.Client) (*pb.ListWorkersReply, error) {
-		return cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: p.Name})
-	}
-	list, err := cachedQuery(ctx, v.connection, "workers of pool "+p.Name, query)
-	isSuitable := func(w *pb.Worker) bool { return w.Connected && hasLabels(w, j.Spec.Labels) }
-	return err == nil && !slices.ContainsFunc(list.Workers, isSuitable)
-}
-
-// isUnrunnable reports whether the cluster lists a job among those that no worker can run.
-func isUnrunnable(ctx context.Context, a *connection, j *pb.Job) bool {
-	list, err := cachedQuery(ctx, a, fmt.Sprint("unrunnable ", j.Id), func(ctx context.Context, cl *client.Client) (*pb.ListJobsReply, error) {
-		return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: j.Pool, Client: j.Client, Unrunnable: true, Before: j.Id + 1, Limit: 1})
-	})
-	return err == nil && len(list.Jobs) > 0 && list.Jobs[0].Id == j.Id
-}
-
-func hasLabels(w *pb.Worker, labels []*pb.Label) bool {
-	for _, want := range labels {
-		if !slices.ContainsFunc(w.Labels, func(l *pb.Label) bool { return l.Name == want.Name && l.Value == want.Value }) {
-			return false
-		}
-	}
-	return true
 }

@@ -33,9 +33,11 @@ func (w *world) waitForJobState(id uint64, state pb.JobState) {
 // testWaitAdvice checks that the page of a waiting job says what to do, and whether a worker can run the job.
 func testWaitAdvice(w *world, ci capability.Capability) {
 	public, _ := w.serve(web.Options{Capability: w.Admin, BaseURL: ownAddress, PublicJobs: true})
+	owners, link := w.serve(web.Options{Capability: ci})
+	w.open(link)
 	checkLacksWorker := func(id uint64) {
 		w.t.Helper()
-		for _, at := range []string{public, w.baseURL} {
+		for _, at := range []string{public, owners, w.baseURL} {
 			w.open(fmt.Sprint(at, "/job/", id))
 			w.waitForText("No connected worker can run this job.")
 			w.waitForValue(adviceText, "Ask the operator to connect a suitable worker to pool small")
@@ -60,7 +62,11 @@ func testWaitAdvice(w *world, ci capability.Capability) {
 	w.open(fmt.Sprint("/job/", w.submitToPool(ci, "small", clustertest.Job("ok", "1"))))
 	w.waitForValue(adviceText, "submit it with --priority or --urgent")
 	w.waitUntilTrue(`!document.getElementById("no-worker")`)
-	_, err := w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "small"})
+	_, err := w.admin.Admin().PauseWorkers(w.Context(), &pb.PauseWorkersRequest{Pool: "small", Names: []string{"plain"}})
+	w.must(err)
+	w.waitForValue(adviceText, "weir worker unpause")
+	w.waitUntilTrue(`!document.getElementById("no-worker") && !` + adviceText + `.includes("--priority")`)
+	_, err = w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "small"})
 	w.must(err)
 	w.waitForValue(adviceText, "weir pool unpause small")
 	w.builds.Release("advice")

@@ -45,6 +45,11 @@ func TestPages(t *testing.T) {
 		{"running a deployment again", func(w *world) { testRerunAsksFirst(w, ci) }},
 		{"the notice of a cancellation", func(w *world) { testCancelNotice(w, ci) }},
 		{"a public job between attempts", func(w *world) { testPublicRetry(w, ci) }},
+		{"a first error that comes late", func(w *world) { testLateFailure(w, ci) }},
+		{"an earlier attempt", func(w *world) { testEarlierAttempt(w, ci) }},
+		{"Enter in a worker's reason", testEnterKeepsPause},
+		{"a cancellation that has not happened", func(w *world) { testLostCancellation(w, ci) }},
+		{"public jobs after a sign-in", func(w *world) { testPublicAfterSignIn(w, ci) }},
 		{"sign-ins", func(w *world) { testSignIns(w, ci) }},
 		{"many local sites", testManyLocalSites},
 		{"everybody can use them", func(w *world) {

@@ -48,7 +48,10 @@ func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
 
 // returnPath returns the page to show after a sign-in, or "" for the overview.
 func returnPath(r *http.Request) string {
-	if r.Method != http.MethodGet || r.URL.Path == "/" || r.URL.Path == "/start" {
+	if r.Method != http.MethodGet {
+		return pathAfterLostCancellation(r)
+	}
+	if r.URL.Path == "/" || r.URL.Path == "/start" {
 		return ""
 	}
 	return r.URL.RequestURI()

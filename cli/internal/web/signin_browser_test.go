@@ -5,6 +5,7 @@ package web_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/chromedp/cdproto/network"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
 // signInWithForm waits for the sign-in form, submits it, and waits for the next page.
@@ -87,5 +89,38 @@ func testManyLocalSites(w *world) {
 	}
 	w.open(sites[2])
 	w.waitForText("Sign out")
+	w.open("about:blank")
+}
+
+// testPublicAfterSignIn checks that a visitor who signs in as another client still gets a public job's pages and
+// badges, with no more in them than before.
+func testPublicAfterSignIn(w *world, ci capability.Capability) {
+	spec := clustertest.Job("say", "for everybody\n")
+	spec.CacheHint = "public"
+	id := w.submit(ci, spec)
+	w.waitForCompleteLog(id)
+	waiting := w.submit(ci, unrunnableJob(""))
+	at, _ := w.serve(web.Options{Capability: w.Admin, BaseURL: ownAddress, PublicJobs: true})
+	job := fmt.Sprint("/job/", id)
+	read := func() (answers []string) {
+		for _, path := range []string{job + ".json", job + "/log", job + "/find?q=everybody", job + "/badge.svg",
+			"/hint/public/badge.svg", "/hint/public/badge.svg?client=ci", "/hint/public.json"} {
+			answers = append(answers, eval[string](w, fmt.Sprintf(`fetch(%q).then(async (r) => r.status + " " + await r.text())`, path)))
+		}
+		return answers
+	}
+	w.open(at + "/sign-in")
+	before := read()
+	w.signInWithForm(w.NewClient("visitor"))
+	if after := read(); !slices.Equal(after, before) || slices.ContainsFunc(after, func(a string) bool { return !strings.HasPrefix(a, "200 ") }) {
+		w.t.Errorf("before the sign-in: %q\nafter it: %q", before, after)
+	}
+	w.open(fmt.Sprint(at, "/jobs?q=", id))
+	w.waitForValue(logText, "for everybody")
+	w.open(at + "/jobs?client=ci")
+	w.waitUntilTrue(fmt.Sprintf(`document.getElementById("job-%d")`, id))
+	w.open(fmt.Sprint(at, "/job/", waiting))
+	w.waitForText("Waiting: no worker has started it yet")
+	w.waitUntilTrue(`!document.getElementById("cancel")`)
 	w.open("about:blank")
 }

@@ -21,10 +21,11 @@ type viewer struct {
 	Name          string // display name; may be empty
 	CanChange     bool   // may request changes; the cluster decides whether to allow them
 	CSRF          string
-	HasSession    bool // is signed in, and so can sign out
-	JobsOnly      bool // admitted by Options.PublicJobs
-	isAnonymous   bool // admitted by Options.Public or Options.PublicJobs
-	ownCapability bool // the viewer has its own capability, so the page header names its holder
+	HasSession    bool    // is signed in, and so can sign out
+	JobsOnly      bool    // admitted by Options.PublicJobs
+	isAnonymous   bool    // admitted by Options.Public or Options.PublicJobs
+	ownCapability bool    // the viewer has its own capability, so the page header names its holder
+	asPublic      *viewer // the same visitor without their capability, if such a visitor may make this request
 	signIn        signins.SignIn
 	streams       streamQuota
 	release       func()

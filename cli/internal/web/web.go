@@ -211,20 +211,36 @@ func isJobRoute(pattern string) bool {
 		slices.Contains([]string{"/", "GET /{$}", "GET /jobs", "GET /hint/{hint...}", "GET /pool/{pool}", "GET /worker/{pool}/{name}"}, pattern)
 }
 
-// viewerHandler identifies the viewer, calls serve, and renders any error that it returns.
+// mayOpen reports whether a viewer may use a request's route without signing in first. v may be nil.
+func (v *viewer) mayOpen(r *http.Request) bool {
+	return v != nil && (!v.JobsOnly || isJobRoute(r.Pattern))
+}
+
+func isDenied(err error) bool { return client.Reason(err) == reason.Denied }
+
+// viewerHandler identifies the viewer, calls serve, and renders any error that it returns. What the viewer's own
+// capability may not read is served as to a visitor who has not signed in, so serve must write nothing before a refusal.
 func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.sessions.identifyViewer(r)
-		needsSignIn := v == nil || (v.JobsOnly && !isJobRoute(r.Pattern))
-		if err == nil && needsSignIn {
+		if err == nil && !v.mayOpen(r) {
 			s.askToSignIn(w, r)
 			return
 		}
 		if err == nil {
 			defer v.release()
+			if public := s.sessions.admittedViewer(r); v.ownCapability && r.Method == http.MethodGet && public.mayOpen(r) {
+				v.asPublic = public
+			}
 			v.learnHolder(r.Context())
 			s.sessions.renewCookie(w, r, v)
 			err = serve(w, r, v)
+			if v.asPublic != nil && isDenied(err) {
+				v.asPublic.learnHolder(r.Context())
+				if publicErr := serve(w, r, v.asPublic); !isDenied(publicErr) {
+					v, err = v.asPublic, publicErr
+				}
+			}
 		}
 		if err != nil && r.Context().Err() == nil {
 			s.renderError(w, r, v, err)

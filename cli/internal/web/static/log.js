@@ -81,10 +81,23 @@
       else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
       this.noteFailure(!location.hash && !asked.has("from") && !asked.has("q"));
       pane.querySelectorAll(".gap").forEach((g) => this.gapObserver.observe(g));
-      let atEnd = this.atEnd(); // keep the end in view when the pane is resized
-      on(pane, "scroll", () => { atEnd = this.atEnd(); });
-      new ResizeObserver(() => { if (atEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
+      this.wasAtEnd = this.atEnd(); // keep the end in view when the pane is resized
+      on(pane, "scroll", () => { this.wasAtEnd = this.atEnd(); });
+      new ResizeObserver(() => { if (this.wasAtEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
+      this.paneTop = pane.offsetTop;
       this.follow();
+    }
+
+    // noteRefresh runs after the rest of the page has changed. A late box, such as "First error", pushes the pane
+    // down. The lines of a link then stay in view, and so does the end of a build that the reader has followed.
+    noteRefresh() {
+      const isFollowing = "running" in this.pane.dataset && this.wasAtEnd;
+      this.noteFailure(this.wasAtEnd && !isFollowing && !location.hash);
+      if (this.pane.offsetTop > this.paneTop && (isFollowing || this.selectedRange())) {
+        if (this.wasAtEnd) this.pane.scrollTop = this.pane.scrollHeight;
+        this.pane.scrollIntoView({block: "nearest"});
+      }
+      this.paneTop = this.pane.offsetTop;
     }
 
     // noteFailure opens the step in which the build failed, once the page names the line, and may go there.
@@ -93,7 +106,7 @@
       if (!failure || this.errorLine) return;
       this.errorLine = Number(failure.dataset.line);
       this.isError = "error" in failure.dataset;
-      this.decorateRows();
+      this.preserveScroll(() => this.decorateRows());
       if (go && this.isError) this.goToLine(this.errorLine, true).catch((e) => this.showStatus(e.message));
       else if (go) this.pane.scrollTop = this.pane.scrollHeight;
     }
@@ -108,7 +121,10 @@
 
     fetchJSON(what, query) {
       return fetch(`${this.url}/${what}?` + new URLSearchParams({attempt: this.attempt, ...query}), {signal: this.stopped.signal})
-        .then(async (r) => r.ok ? r.json() : Promise.reject(new Error((await r.text()).trim())));
+        .then(async (r) => {
+          if (r.ok) return r.json();
+          throw new Error(r.status === 503 ? "The cluster does not answer" : (await r.text()).trim());
+        });
     }
 
     showStatus(text) { document.getElementById("logend").textContent = text; }
@@ -173,7 +189,7 @@
         const part = await this.fetchJSON("lines", {from: first, count});
         this.preserveScroll(() => this.insertLines(gap, part.lines));
       } catch (e) {
-        if (!this.stopped.signal.aborted) this.showStatus(`${e.message}. Click on the missing lines to try again.`);
+        if (!this.stopped.signal.aborted) this.showStatus(`${e.message}; click on the missing lines to try again.`);
         return;
       } finally {
         delete gap.dataset.busy;
@@ -269,7 +285,7 @@
       });
       const again = (why) => {
         this.closeStream();
-        this.showStatus(`${why}. Trying again.`);
+        this.showStatus(`${why}; trying again.`);
         setTimeout(() => this.follow(), 2000);
       };
       this.source.addEventListener("trouble", (e) => again(e.data));
@@ -464,7 +480,7 @@
   let log = null;
   const start = () => {
     const pane = document.getElementById("log");
-    if (log?.pane === pane) return log.noteFailure(log.atEnd() && !location.hash);
+    if (log?.pane === pane) return log.noteRefresh();
     log?.stop();
     log = pane?.dataset.url ? new Log(pane) : null;
   };
