@@ -108,11 +108,11 @@ func (s *Source) lockClone(ctx context.Context, r Request, rebuild bool, log io.
 // buildSubmodule makes a submodule's repository below dir, where git expects it.
 func (b *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
 	err := b.checkAndBuildSubmodule(ctx, parent, m, dir, depth)
-	var fault *jobfault.Failure
+	fault, isFault := errors.AsType[*jobfault.Failure](err)
 	switch {
 	case err == nil:
 		return nil
-	case !errors.As(err, &fault):
+	case !isFault:
 		return fmt.Errorf("submodule %s: %w", m.path, err)
 	case len(m.commits) > 1: // Try each commit on its own, because the merge may not need the commit that failed.
 		for _, commit := range m.commits {

@@ -233,28 +233,28 @@ func registryName(ref name.Reference) string {
 // explainFetchError returns a Failure if the reference is wrong or access is denied, and otherwise a masked
 // registry error.
 func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
-	var answer *transport.Error
-	var failure *jobfault.Failure
-	var away *outage.Error
-	var none *outage.NoHostError
-	var noPlatform *container.MissingPlatformError
+	noPlatform, lacksPlatform := errors.AsType[*container.MissingPlatformError](err)
+	failure, isFailure := errors.AsType[*jobfault.Failure](err)
+	none, isAbsent := errors.AsType[*outage.NoHostError](err)
+	away, isAway := errors.AsType[*outage.Error](err)
+	answer, isAnswer := errors.AsType[*transport.Error](err)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case errors.As(err, &noPlatform):
+	case lacksPlatform:
 		return &container.MissingPlatformError{Failure: jobfault.Failed("image %s: %s", ref, noPlatform)}
-	case errors.As(err, &failure):
+	case isFailure:
 		return jobfault.Failed("image %s: %s", ref, failure)
-	case errors.As(err, &none):
+	case isAbsent:
 		return jobfault.Failed("image %s: %s", ref, none)
 	case errors.Is(err, remote.ErrSchema1):
 		return jobfault.Failed("image %s has the outdated manifest schema 1: push it again with a current Docker", ref)
-	case errors.As(err, &away): // Secrets are already masked in the text of an outage.Error.
+	case isAway: // Secrets are already masked in the text of an outage.Error.
 		return fmt.Errorf("fetch image %s: %w", ref, away)
-	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
+	case isAnswer && answer.StatusCode == http.StatusNotFound:
 		return jobfault.Failed("image %s does not exist in its registry: check the name and the tag%s%s",
 			ref, explainLogins(ref, l), f.explainWithheldLogin(ctx, ref, l))
-	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
+	case isAnswer && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
 		if why := explainLogins(ref, l); why != "" {
 			return jobfault.Failed("image %s: the registry denied access%s%s", ref, why, f.explainWithheldLogin(ctx, ref, l))
 		}
