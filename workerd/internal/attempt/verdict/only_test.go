@@ -31,8 +31,6 @@ var mayReplaceOutcomes = map[string]string{
 	"jobdir.endCommand":        "it passes the results of one call to BlameJob",
 	"jobdir.RunPrepareScript":  "the outcome is that of prepare, and the command has not run",
 	"command.runKeepingMounts": "the outcome is that of prepare, and the command has not run",
-	"command.runInDir":         "the outcome is that of prepare, and the command has not run",
-	"command.outcomeOf":        "it holds only a failure",
 }
 
 // listedPackage is a package as go list describes it.
