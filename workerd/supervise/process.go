@@ -120,8 +120,8 @@ func (p *process) shutDown() { p.conn.Close() }
 func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
 	// The supervisor finds the files by their position, so these must follow those of the streams.
 	lastFiles := []*os.File{c.Result}
-	for _, path := range c.View.listNamespaces() {
-		namespace, err := os.Open(path)
+	if c.View.Network != "" {
+		namespace, err := os.Open(c.View.Network)
 		if err != nil {
 			return Exit{}, fmt.Errorf("open a namespace for the command: %w", err)
 		}

@@ -8,10 +8,6 @@ type View struct {
 	// Shared lists files and directories that stay as they are, although Mounts would cover them. Their
 	// mount points are created in the mounts' sources. Paths that do not exist are skipped.
 	Shared []string
-	// Imports are like Shared, but come from the mount namespace at the path ImportsFrom. They must lie in
-	// or at the targets of Mounts. Paths with symbolic links are skipped too. It needs root.
-	Imports     []string
-	ImportsFrom string
 	// PrivateIPC gives the command its own System V objects, message queues and session keyring.
 	PrivateIPC bool
 	// ClearKeys empties the keyrings that the kernel keeps for the command's user. It needs root.

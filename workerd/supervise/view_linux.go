@@ -17,8 +17,8 @@ import (
 // in place of the host's. This file runs in the supervisor, the helper process that starts the command, except
 // for ProbeView. The supervisor gives one of its threads the view, and the command inherits it from that thread.
 //
-// In this file, files are the descriptors that have come with the order to start the command. The last ones
-// are namespaces, each only if the view uses it: first that of View.Imports, then that of View.Network.
+// In this file, files are the descriptors that have come with the order to start the command. The last one
+// is the namespace of View.Network, if the view has one.
 
 // ProbeView returns an error if commands cannot have the view v on this machine.
 func (r *Runner) ProbeView(ctx context.Context, v View) error {
@@ -86,7 +86,7 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 			return err
 		}
 	}
-	return mountView(c, files)
+	return mountView(c)
 }
 
 // set32BitPersonality applies to this thread and its children. A CPU without a 32-bit mode answers EINVAL.
@@ -168,11 +168,10 @@ func clearUserKeys(uid uint32) {
 //
 //  1. The directories of Hide become empty. Only their subdirectories in Keep stay, one also under its Alias.
 //  2. Mounts put other files or directories in the place of the host's, such as a private /tmp.
-//  3. Imports bring paths from another mount namespace to the same paths here.
-//  4. Shared brings back the paths of this namespace that step 2 has covered.
+//  3. Shared brings back the paths that step 2 has covered.
 //
 // A path that a step covers can no longer be opened, so each source is opened before that step.
-func mountView(c startOrder, files []int) error {
+func mountView(c startOrder) error {
 	var held heldPaths
 	defer func() { closeAll(held) }()
 
@@ -206,12 +205,6 @@ func mountView(c startOrder, files []int) error {
 	for i, m := range c.View.Mounts {
 		if err := mountOver(sources[i], m); err != nil {
 			return fmt.Errorf("mount a private %s: %w", m.Target, err)
-		}
-	}
-	if len(c.View.Imports) > 0 {
-		// The namespace of the imports is the first of the namespaces at the end of files.
-		if err := mountImports(files[len(files)-len(c.View.listNamespaces())], c.View.Imports, &held); err != nil {
-			return err
 		}
 	}
 	for i, path := range c.View.Shared {

@@ -248,14 +248,3 @@ func parseFiles(oob []byte) (files []int, err error) {
 	}
 	return files, nil
 }
-
-// listNamespaces returns the paths of the namespaces whose descriptors are the last files of a start order.
-func (v View) listNamespaces() (paths []string) {
-	if len(v.Imports) > 0 {
-		paths = append(paths, v.ImportsFrom)
-	}
-	if v.Network != "" {
-		paths = append(paths, v.Network)
-	}
-	return paths
-}

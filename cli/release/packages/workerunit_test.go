@@ -29,18 +29,26 @@ func checkEmptiedTmp(own, worker *machine) {
 }
 
 func checkSharedPaths(own, worker *machine) {
-	worker.run(`touch /tmp/unshared /var/tmp/lock; ln -s /var/lib /tmp/link
-		echo 'shared-path: [/tmp/.X11-unix, /var/tmp/lock, /tmp/link]' >>/etc/weir/worker.yaml; systemctl restart weir-worker`)
+	worker.run(`touch /tmp/unshared /var/tmp/lock
+		echo 'shared-path: [/tmp/.X11-unix, /var/tmp/lock]' >>/etc/weir/worker.yaml; systemctl restart weir-worker`)
 	own.expect(submitToLinux+"-- true", 0, "--shared-path /tmp/.X11-unix is not shared: no such file")
 	worker.await("journalctl --unit weir-worker | grep 'X11-unix is not shared'")
 
 	worker.run("mkdir -m 1777 /tmp/.X11-unix; systemd-run --quiet flock /var/tmp/lock sleep infinity")
 	worker.await("! flock -n /var/tmp/lock true")
-	const script = "touch /tmp/.X11-unix/made; [ ! -e /tmp/unshared ]; [ ! -e /tmp/link ]; ! flock -n /var/tmp/lock true"
+	const script = "touch /tmp/.X11-unix/made; [ ! -e /tmp/unshared ]; ! flock -n /var/tmp/lock true"
 	for _, network := range []string{"host", "private"} {
-		own.expect(submitToLinux+"--network "+network+" -- sh -ec '"+script+"'", 0, "symbolic link")
+		own.expect(submitToLinux+"--network "+network+" -- sh -ec '"+script+"'", 0, "Job succeeded")
 		worker.run("rm /tmp/.X11-unix/made; ! findmnt /tmp/.X11-unix")
 	}
+
+	// An upgrade keeps the units in /etc, which had this line up to release 0.12.0.
+	writeDropIn(worker, "weir-worker", "PrivateTmp=yes")
+	worker.run("systemctl restart weir-worker")
+	worker.await("journalctl --unit weir-worker | grep 'has PrivateTmp, so no job can start'")
+	own.expect(submitToLinux+"-- true", 0, "/var/tmp/lock is not shared: the worker's unit has PrivateTmp")
+	writeDropIn(worker, "weir-worker", "")
+	worker.run("systemctl restart weir-worker")
 }
 
 func checkFailureInShutdown(own, worker *machine) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/process/systemd"
 	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -136,14 +135,12 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		view.Mounts = append(view.Mounts, mount)
 		covered = append(covered, target)
 	}
-	view.Imports = paths.imported
-	view.ImportsFrom = systemd.MachineMounts
 	view.Shared = slices.Concat(view.Shared, paths.visible, []string{a.area.WorkDir})
 	if len(a.Task.Secrets) > 0 && a.area.Secrets != nil {
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())
 	}
 	// Jobs can replace what is in a shared path with a link, so the supervisor must mount nothing from there.
-	shared := slices.Concat(view.Shared, view.Imports, sharedTargets)
+	shared := slices.Concat(view.Shared, sharedTargets)
 	for _, file := range a.findProgramFiles(env) {
 		if isBelowAny(file, covered) && !isBelowAny(file, shared) {
 			view.Shared = append(view.Shared, file)

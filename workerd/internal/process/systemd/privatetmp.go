@@ -9,12 +9,6 @@ import (
 	"github.com/weirbuild/weir/internal/sys/mountinfo"
 )
 
-// The machine's own files, as root reaches them from a unit.
-const (
-	MachineRoot   = "/proc/1/root"
-	MachineMounts = "/proc/1/ns/mnt"
-)
-
 // IsInPrivateTmp reports whether the unit's PrivateTmp hides the machine's file at a path from this process.
 func IsInPrivateTmp(path string) bool {
 	for _, dir := range listPrivateTmpDirs() {
