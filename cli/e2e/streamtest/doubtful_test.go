@@ -93,6 +93,14 @@ func TestDoubtfulFiles(t *testing.T) {
 			w.expect(step+`weir run --dry-run -o json=v2 2>/dev/null | grep -o 'earlier step' | wc -l`, result{Out: "33\n"})
 			w.expect(step+`CI=false weir exec --include deps/lib/key -- ls second`, result{Out: "d\n"})
 		},
+		"give a CI system's runner no command": func(w *world) {
+			w = w.inNewTree("echo '*.log' >.gitignore" + commitAll)
+			w.editTree(`touch ::error::a '##[error]b' '##[error]c.log' $'d\n::error::e'`)
+			const countBoth = ` >$SHARED/said 2>&1; grep -q error $SHARED/said && grep -cE '^ *::|##\[' $SHARED/said; true`
+			for _, command := range []string{"run -- true", "exec -- true", "run --dry-run", "run --dry-run -o json=v2", "submit --upload . -- true"} {
+				w.expect("CI=true weir "+command+countBoth, result{Out: "0\n"})
+			}
+		},
 		"hold a line at a terminal": func(w *world) {
 			w = w.inNewTree("touch a" + commitAll)
 			first := w.startOnTerminal(w.Binary, "shell")

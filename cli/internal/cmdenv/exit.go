@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -129,7 +130,7 @@ func PrintError(w io.Writer, err error) {
 	if _, ok := errors.AsType[*quietError](err); ok {
 		return
 	}
-	fmt.Fprintf(w, "weir: %s\n", ErrorMessage(err))
+	fmt.Fprintf(w, "weir: %s\n", ui.EscapeRunnerCommands(ErrorMessage(err)))
 }
 
 // CommandExit is an error that makes weir exit as the remote command would have if it had run

@@ -73,7 +73,7 @@ func PrintReply(out ui.Printer, m proto.Message, err error, text func(*ui.Table)
 
 // PrintStatus prints a message on standard error.
 func (e *Env) PrintStatus(format string, args ...any) {
-	e.progress.writeAbove(e.Stderr, e.fitTerminal(fmt.Sprintf("weir: "+format+"\n", args...)))
+	e.progress.writeAbove(e.Stderr, e.formatMessage(fmt.Sprintf("weir: "+format+"\n", args...)))
 }
 
 // PrintFailure prints the error with which the command ends, like PrintError, and wraps it to the
@@ -81,14 +81,14 @@ func (e *Env) PrintStatus(format string, args ...any) {
 func (e *Env) PrintFailure(err error) {
 	var text strings.Builder
 	PrintError(&text, err)
-	fmt.Fprint(e.Stderr, e.fitTerminal(text.String()))
+	fmt.Fprint(e.Stderr, e.formatMessage(text.String()))
 }
 
-func (e *Env) fitTerminal(message string) string {
-	if !e.FitsTerminal {
-		return message
+func (e *Env) formatMessage(message string) string {
+	if e.FitsTerminal {
+		message = ui.WrapMessage(message, cmp.Or(TerminalWidth(e.Stderr), math.MaxInt))
 	}
-	return ui.WrapMessage(message, cmp.Or(TerminalWidth(e.Stderr), math.MaxInt))
+	return ui.EscapeRunnerCommands(message)
 }
 
 // messageWidth is the number of columns at which PrintWrapped wraps.
@@ -96,7 +96,7 @@ const messageWidth = 80
 
 // PrintWrapped is PrintStatus for a message that may be long. Its lines fit 80 columns, also in a pipe.
 func (e *Env) PrintWrapped(format string, args ...any) {
-	e.progress.writeAbove(e.Stderr, ui.WrapMessage(fmt.Sprintf("weir: "+format, args...), messageWidth)+"\n")
+	e.progress.writeAbove(e.Stderr, ui.EscapeRunnerCommands(ui.WrapMessage(fmt.Sprintf("weir: "+format, args...), messageWidth))+"\n")
 }
 
 // PrintNotice calls PrintStatus. Its signature fits client.Options.Notice.

@@ -39,7 +39,7 @@ func (d Document) Print(m proto.Message, _ func(*Table)) error {
 		return fmt.Errorf("render answer: %w", err)
 	}
 	tidy.WriteByte('\n')
-	_, err = tidy.WriteTo(d.W)
+	_, err = d.W.Write(escapeRunnerCommandsInJSON(tidy.Bytes()))
 	return err
 }
 

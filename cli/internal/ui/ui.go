@@ -2,6 +2,7 @@
 package ui
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -53,10 +54,15 @@ func (j JSON) Print(m proto.Message, _ func(*Table)) error {
 	if err := json.Unmarshal(raw, &tidy); err != nil {
 		return fmt.Errorf("render answer: %w", err)
 	}
-	enc := json.NewEncoder(j.W)
+	var document bytes.Buffer
+	enc := json.NewEncoder(&document)
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
-	return enc.Encode(tidy)
+	if err := enc.Encode(tidy); err != nil {
+		return fmt.Errorf("render answer: %w", err)
+	}
+	_, err = j.W.Write(escapeRunnerCommandsInJSON(document.Bytes()))
+	return err
 }
 
 // Table collects aligned rows.
@@ -85,7 +91,7 @@ func (t *Table) Line(format string, args ...any) {
 	if !t.whole {
 		line = term.KeepOrder(line)
 	}
-	fmt.Fprintln(t.w, line)
+	fmt.Fprintln(t.w, EscapeRunnerCommands(line))
 }
 
 // Ago is the time since a moment in milliseconds, or "-".
