@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"os"
@@ -126,7 +127,7 @@ func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOpti
 	s.selection.Ignored = append(working.Ignored, s.selection.Ignored...)
 	sortEntries(s.selection.Entries)
 	a.finishLists()
-	return err
+	return cmp.Or(err, a.examiner.Err())
 }
 
 func sortEntries(entries []Entry) {

@@ -67,6 +67,9 @@ func (x *Examiner) Examine(name string, info fs.FileInfo, standing tree.Standing
 	return f
 }
 
+// Err returns an error if the examiner could not read a WrittenFile, and so has taken its files for NotWritten.
+func (x *Examiner) Err() error { return x.written.err }
+
 func isPrivate(info fs.FileInfo) bool {
 	const readByOthers = 0o044
 	return info.Mode().IsRegular() && info.Mode()&readByOthers == 0 && startUmask&readByOthers != readByOthers

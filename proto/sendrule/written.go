@@ -1,8 +1,10 @@
 package sendrule
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -68,7 +70,10 @@ func updateWritten(ctx context.Context, repoRoot string, origins map[string]Orig
 	if err != nil {
 		return err
 	}
-	earlier := readWritten(repoRoot)
+	earlier, err := readWritten(repoRoot)
+	if err != nil {
+		return err
+	}
 	texts := map[Origin][]byte{}
 	for _, name := range untracked {
 		record, isKnown := earlier[name]
@@ -82,14 +87,19 @@ func updateWritten(ctx context.Context, repoRoot string, origins map[string]Orig
 		}
 	}
 	text := slices.Concat(texts[Written], []byte(sourcesHeading+"\x00"), texts[WrittenAsSource])
+	if len(text) > osfile.MaxListBytes {
+		return fmt.Errorf("%s would exceed its limit of %d MiB", file, osfile.MaxListBytes>>20)
+	}
 	return osfile.WriteFile(file, text, 0o644, osfile.SoleWriter)
 }
 
 // readWritten returns the records in a repository's WrittenFile, by name.
-func readWritten(repoRoot string) map[string]writtenRecord {
-	// Without the file, weir has written nothing.
-	text, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(repoRoot), WrittenFile))
+func readWritten(repoRoot string) (map[string]writtenRecord, error) {
 	records := map[string]writtenRecord{}
+	text, err := osfile.ReadAtMost(filepath.Join(gitcmd.FindGitDir(repoRoot), WrittenFile), osfile.MaxListBytes)
+	if errors.Is(err, osfile.ErrTooLarge) { // after other errors, as if the file is missing, weir has written nothing
+		return records, fmt.Errorf("%w; delete it, and name with --include the untracked files that the job needs", err)
+	}
 	origin := Written
 	for record := range strings.SplitSeq(string(text), "\x00") {
 		if record == sourcesHeading {
@@ -100,7 +110,7 @@ func readWritten(repoRoot string) map[string]writtenRecord {
 			records[name] = writtenRecord{tree.Digest(digest), origin}
 		}
 	}
-	return records
+	return records, nil
 }
 
 // writtenIndex looks up the files of one directory in the WrittenFile of their repositories.
@@ -108,6 +118,7 @@ type writtenIndex struct {
 	dir     string
 	places  map[string]place                    // by a file's parent directory
 	records map[string]map[string]writtenRecord // by the repository's root, and the name in it
+	err     error                               // the first error of readWritten
 }
 
 type place struct{ repoRoot, prefix string }
@@ -130,7 +141,9 @@ func (w *writtenIndex) locateFile(name string) (repoRoot, inRepository string) {
 func (w *writtenIndex) findOrigin(name string) Origin {
 	repoRoot, inRepository := w.locateFile(name)
 	if repoRoot != "" && w.records[repoRoot] == nil {
-		w.records[repoRoot] = readWritten(repoRoot)
+		records, err := readWritten(repoRoot)
+		w.records[repoRoot] = records
+		w.err = cmp.Or(w.err, err)
 	}
 	record, isKnown := w.records[repoRoot][inRepository]
 	if !isKnown {

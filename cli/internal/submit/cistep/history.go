@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -62,7 +61,11 @@ func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare
 	if len(h.own.Caches) == 0 || ciJob == "" {
 		return nil, nil
 	}
-	if err := h.readFile(ctx, dir, ciJob, treeRoot); err != nil {
+	err := h.readFile(ctx, dir, ciJob, treeRoot)
+	if errors.Is(err, osfile.ErrTooLarge) {
+		return nil, fmt.Errorf("read which steps use the caches in the checkout: %w; delete it, and run the CI job again", err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("remember which steps use the caches in the checkout: %w; "+
 			"set XDG_CACHE_HOME to a directory outside the checkout that the step may write to", err)
 	}
@@ -112,7 +115,7 @@ func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (er
 		return err
 	}
 	defer file.Close()
-	text, err := io.ReadAll(file)
+	text, err := osfile.ReadAtMost(h.file, osfile.MaxListBytes)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,10 @@ package cistep
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -35,4 +37,24 @@ func TestHistoryWithoutAHomeIsPrivate(t *testing.T) {
 	testenv.Must(t, os.Remove(dir))
 	testenv.Must(t, os.Symlink(t.TempDir(), dir))
 	expectRefusal("a link")
+}
+
+func TestOversizedFilesOfARunAreRefused(t *testing.T) {
+	expectRefusal := func(file string, read func() error) {
+		t.Helper()
+		testenv.Must(t, os.Truncate(file, osfile.MaxListBytes+1))
+		if err := read(); err == nil || !strings.Contains(err.Error(), file+" is too large: the limit is 64 MiB") {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
+	dir := t.TempDir()
+	h := &History{}
+	testenv.Must(t, h.readFile(t.Context(), dir, "job", dir))
+	expectRefusal(h.file, func() error { return h.readFile(t.Context(), dir, "job", dir) })
+
+	event := filepath.Join(dir, "event.json")
+	checkEvent := func() error { return CheckGitHubEvent(func(string) string { return event }) }
+	testenv.Must(t, checkEvent()) // a missing event is no error
+	testenv.Must(t, os.WriteFile(event, []byte("{}"), 0o644))
+	expectRefusal(event, checkEvent)
 }

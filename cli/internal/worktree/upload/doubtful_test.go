@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/upload/uploadtest"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -98,6 +99,18 @@ func TestEarlierRecordsClearNoPrivateFile(t *testing.T) {
 	const ofEmptyFile = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 	runScript(t, dir, `git init -q; touch open key; chmod 600 key; printf '`+ofEmptyFile+` %s\000' key open >.git/weir-written`)
 	expectDoubtful(t, Options{Dir: dir, IsInCI: true}, "key")
+}
+
+func TestOversizedRecordsAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	runScript(t, dir, "git init -q; touch out .git/weir-written")
+	testenv.Must(t, os.Truncate(filepath.Join(dir, ".git", sendrule.WrittenFile), osfile.MaxListBytes+1))
+	_, sendErr := Send(t.Context(), uploadtest.NewStore(t), Options{Dir: dir, IsInCI: true})
+	for _, err := range []error{sendErr, sendrule.RecordWritten(t.Context(), dir, map[string]sendrule.Origin{"out": sendrule.Written}, true)} {
+		if err == nil || !strings.Contains(err.Error(), "weir-written is too large: the limit is 64 MiB") {
+			t.Errorf("got %v", err)
+		}
+	}
 }
 
 const secondCheckout = `git init -q keys; cd keys; git init -q sub; touch key sub/key; git -C sub add key
