@@ -65,14 +65,16 @@ func CheckSecretEnv(s *pb.JobSpec) error {
 		return errors.New("--secret-env is only for a command on the host or in a container: use --secret")
 	}
 	var variables []*pb.EnvVar
+	isSecret := map[string]bool{}
 	for _, name := range s.SecretEnv {
+		isSecret[name] = true
 		variables = append(variables, &pb.EnvVar{Name: name})
 	}
 	if err := checkEnv(variables); err != nil {
 		return fmt.Errorf("--secret-env: %w", err)
 	}
 	for _, v := range command.GetEnv() {
-		if slices.Contains(s.SecretEnv, v.GetName()) {
+		if isSecret[v.GetName()] {
 			return fmt.Errorf("both --env and --secret-env set the variable %s: remove one of them", v.Name)
 		}
 	}

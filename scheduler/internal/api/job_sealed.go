@@ -10,8 +10,12 @@ import (
 // checkSealed validates a job's encrypted secrets as far as possible without decrypting them.
 func checkSealed(s *pb.JobSpec) error {
 	sealed := s.Sealed
+	isSealed := map[string]bool{}
+	for _, id := range sealed.GetIds() {
+		isSealed[id] = true
+	}
 	for _, name := range s.SecretEnv {
-		if !slices.Contains(sealed.GetIds(), name) {
+		if !isSealed[name] {
 			return invalidError("JobSpec.secret_env names %.130q, which is not among the job's sealed secrets", name)
 		}
 	}
