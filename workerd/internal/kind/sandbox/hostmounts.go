@@ -20,6 +20,7 @@ var ownMounts = []string{Mount, SecretMount, "/proc", "/sys", "/dev"}
 
 // ParseHostMounts parses the values of --container-mount, each HOST or HOST:PATH.
 func ParseHostMounts(texts []string) (mounts []HostMount, _ error) {
+	targets := mountTargets{}
 	for _, text := range texts {
 		source, target, hasTarget := strings.Cut(text, ":")
 		if !hasTarget {
@@ -34,14 +35,32 @@ func ParseHostMounts(texts []string) (mounts []HostMount, _ error) {
 				return nil, fmt.Errorf("--container-mount %s: containers need %s for themselves: give HOST:PATH with another path", text, own)
 			}
 		}
-		for _, other := range mounts {
-			if arePathsNested(m.Target, other.Target) {
-				return nil, fmt.Errorf("--container-mount %s overlaps the mount at %s: give HOST:PATH with another path", text, other.Target)
-			}
+		if other := targets.findOverlap(m.Target); other != "" {
+			return nil, fmt.Errorf("--container-mount %s overlaps the mount at %s: give HOST:PATH with another path", text, other)
 		}
+		targets.addTarget(m.Target)
 		mounts = append(mounts, m)
 	}
 	return mounts, nil
+}
+
+// mountTargets maps each target, and each directory above one, to a target that is at or below that path.
+type mountTargets map[string]string
+
+func (t mountTargets) addTarget(target string) {
+	for path := target; t[path] == ""; path = filepath.Dir(path) {
+		t[path] = target
+	}
+}
+
+// findOverlap returns a target that is at, below or above a clean absolute path, or "".
+func (t mountTargets) findOverlap(path string) string {
+	for dir := path; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if t[dir] == dir {
+			return dir
+		}
+	}
+	return t[path]
 }
 
 // arePathsNested reports whether one of two clean paths is the other, or lies in it.
