@@ -39,13 +39,13 @@ cd ..; mkdir -p plain/cache; echo cache > plain/.gitignore; touch plain/cache/x`
 	for dir, want := range map[string]string{
 		"repo": "[dist/app.js modules/a/b src/a.log]", "repo/dist": "[app.js]", "plain": "[cache]",
 	} {
-		s, err := WorkingTree(t.Context(), filepath.Join(top, dir), Limits{})
+		s, err := selectWorkingTree(t.Context(), filepath.Join(top, dir), Limits{})
 		check(t, err)
 		if got := fmt.Sprint(s.Ignored); got != want {
 			t.Errorf("%s: got %s, want %s", dir, got, want)
 		}
 	}
-	if s, err := WorkingTree(t.Context(), filepath.Join(top, "repo/modules/a"), Limits{}); err != nil || len(s.Ignored) != 1 {
+	if s, err := selectWorkingTree(t.Context(), filepath.Join(top, "repo/modules/a"), Limits{}); err != nil || len(s.Ignored) != 1 {
 		t.Errorf("inside an ignored directory: %v, %v", s, err)
 	}
 }

@@ -12,14 +12,6 @@ import (
 	"github.com/weirbuild/weir/proto/sendrule"
 )
 
-// WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
-// repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
-// its repository ignores all of it, dir is treated as the top of a new repository. Package sendrule
-// decides about each file.
-func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
-	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
-}
-
 // TreeOptions are the options of WorkingTreeWith.
 type TreeOptions struct {
 	// Include has patterns (see CheckPattern) of further files to select, although git ignores them,
@@ -31,7 +23,10 @@ type TreeOptions struct {
 	sendrule.Circumstances
 }
 
-// WorkingTreeWith is WorkingTree with options.
+// WorkingTreeWith selects the files in dir that git tracks or would add, also in submodules and nested
+// repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
+// its repository ignores all of it, dir is treated as the top of a new repository. Package sendrule
+// decides about each file.
 func WorkingTreeWith(ctx context.Context, dir string, limits Limits, o TreeOptions) (*Selection, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

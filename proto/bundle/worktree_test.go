@@ -3,6 +3,7 @@
 package bundle
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,7 +49,7 @@ touch plain/a.o plain/d/b.o plain/d/cache/x plain/lib/x.tmp; ln -s repo/src shor
 		"linked/sub": "",
 		"plain":      ".gitignore d/ d/.gitignore d/b.o lib/ lib/.gitignore lib/lib.c",
 	} {
-		s, err := WorkingTree(t.Context(), filepath.Join(top, dir), Limits{})
+		s, err := selectWorkingTree(t.Context(), filepath.Join(top, dir), Limits{})
 		check(t, err)
 		if got := joinNames(s.Entries); got != want {
 			t.Errorf("%s:\ngot  %s\nwant %s", dir, got, want)
@@ -59,7 +60,7 @@ touch plain/a.o plain/d/b.o plain/d/cache/x plain/lib/x.tmp; ln -s repo/src shor
 func TestWorkingTreeRefusesBrokenRepository(t *testing.T) {
 	isolateGit(t)
 	root := makeTree(t, "echo 'gitdir: gone' > .git; touch a")
-	if _, err := WorkingTree(t.Context(), root.Name(), Limits{}); err == nil || !strings.Contains(err.Error(), "gone") {
+	if _, err := selectWorkingTree(t.Context(), root.Name(), Limits{}); err == nil || !strings.Contains(err.Error(), "gone") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -67,13 +68,17 @@ func TestWorkingTreeRefusesBrokenRepository(t *testing.T) {
 func TestWorkingTreeWithoutGit(t *testing.T) {
 	root := makeTree(t, "mkdir d; touch d/a")
 	t.Setenv("PATH", t.TempDir())
-	s, err := WorkingTree(t.Context(), root.Name(), Limits{})
+	s, err := selectWorkingTree(t.Context(), root.Name(), Limits{})
 	check(t, err)
 	if got := joinNames(s.Entries); got != "d/ d/a" {
 		t.Errorf("got %s", got)
 	}
 	check(t, root.WriteFile("d/.gitignore", nil, 0o644))
-	if _, err := WorkingTree(t.Context(), root.Name(), Limits{}); err == nil || !strings.Contains(err.Error(), "git is not installed") {
+	if _, err := selectWorkingTree(t.Context(), root.Name(), Limits{}); err == nil || !strings.Contains(err.Error(), "git is not installed") {
 		t.Errorf("got %v", err)
 	}
+}
+
+func selectWorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
+	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
 }

@@ -4,7 +4,6 @@
 package lazyregexp
 
 import (
-	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -44,9 +43,6 @@ func (r *Regexp) Match(b []byte) bool { return r.compileOnce().Match(b) }
 
 // MatchString is [regexp.Regexp.MatchString].
 func (r *Regexp) MatchString(s string) bool { return r.compileOnce().MatchString(s) }
-
-// MatchReader is [regexp.Regexp.MatchReader].
-func (r *Regexp) MatchReader(in io.RuneReader) bool { return r.compileOnce().MatchReader(in) }
 
 // Find is [regexp.Regexp.Find].
 func (r *Regexp) Find(b []byte) []byte { return r.compileOnce().Find(b) }

@@ -88,10 +88,7 @@ func (n *Network) Close() {
 	_ = n.router.Close() // either file may be nil, which Close accepts
 }
 
-// File returns the network namespace for jobs. The caller must not close it.
-func (n *Network) File() *os.File { return n.job }
-
-// Path returns a path by which other root processes can open the namespace of File.
+// Path returns a path by which other root processes can open the network namespace for jobs.
 func (n *Network) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), n.job.Fd()) }
 
 // IsListening reports whether a TCP port of the network's 127.0.0.1 accepts a connection.
