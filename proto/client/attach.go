@@ -30,13 +30,15 @@ type Console struct {
 
 	// Starting is called just before the process starts, with the checkout's path as the process sees it.
 	Starting func(checkout string)
-	// Edits is called just before Starting, for a job with Workspace.follows_edits. The stream
+	// Edits is called just before Starting, for a job that takes edits. The stream
 	// carries pb.TreeEdit and pb.EditReceipt messages. Reads and writes fail once the process has
 	// ended.
 	Edits func(stream io.ReadWriter)
 	// Notice is called with each message that weir's worker has for the user, in order with the
 	// process's output.
 	Notice func(line string)
+	// Workspace is called with each report for a job with Workspace.rules, in order with the notices.
+	Workspace func(*pb.WorkspaceReport)
 	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been
 	// written. The process goes on when Suspended returns.
 	Suspended func()

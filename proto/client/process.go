@@ -184,6 +184,10 @@ func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 			if p.local.Notice != nil {
 				p.local.Notice(f.Notice)
 			}
+		case *pb.ConsoleFrame_Workspace:
+			if p.local.Workspace != nil {
+				p.local.Workspace(f.Workspace)
+			}
 		case *pb.ConsoleFrame_Ready:
 			if !p.hasStarted && connected.Err() == nil {
 				p.connectEdits()

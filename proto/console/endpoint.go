@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/internal/sys/heapfloor"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -110,7 +112,7 @@ func (e *Endpoint) changeAndWake(change func()) {
 }
 
 func frameCost(f *pb.ConsoleFrame) int {
-	return frameOverhead + len(f.GetData()) + len(f.GetErrorData()) + len(f.GetNotice()) + len(f.GetReady())
+	return frameOverhead + len(f.GetData()) + len(f.GetErrorData()) + len(f.GetNotice()) + len(f.GetReady()) + proto.Size(f.GetWorkspace())
 }
 
 // SendFrame queues a control frame, such as a notice. It ignores the window and never blocks,

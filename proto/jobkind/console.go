@@ -22,10 +22,12 @@ func TakesGuests(spec *pb.JobSpec) bool {
 	return spec.GetAllowShell() || (spec.GetStreams() && TakesInput(spec))
 }
 
-// TakesEdits reports whether a job's client may change the files of its workspace while the job
-// runs. Edits count as input, so TakesInput applies.
+// TakesEdits reports whether a job has a stream of edits, and other commands may join it. So the files of its
+// workspace may change while it runs. Edits count as input, so TakesInput applies.
 func TakesEdits(spec *pb.JobSpec) bool {
-	return spec.GetWorkspace().GetFollowsEdits() && spec.GetStreams() && TakesInput(spec)
+	w := spec.GetWorkspace()
+	mayBeJoined := w.GetRules() != nil && w.GetWriteBack()
+	return (w.GetFollowsEdits() || mayBeJoined) && spec.GetStreams() && TakesInput(spec)
 }
 
 // Limits of what a client sends when it attaches.

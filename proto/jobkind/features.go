@@ -67,6 +67,7 @@ const (
 	Platform
 	CIRun
 	SecretEnv
+	SharingRules
 
 	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
@@ -77,7 +78,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{}
+var laterLevels = map[Features]uint32{SharingRules: 23}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {
@@ -139,6 +140,8 @@ var features = append([]featureInfo{
 	{Platform, "platform", "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
 	{CIRun, "ci-run", "weir run --ci inside CI", func(s *pb.JobSpec) bool { return s.GetCiRun() != nil }},
 	{SecretEnv, "secret-env", "--secret-env", func(s *pb.JobSpec) bool { return len(s.GetSecretEnv()) > 0 }},
+	{SharingRules, "sharing-rules", "one workspace for all commands of a tree",
+		func(s *pb.JobSpec) bool { return s.GetWorkspace().GetRules() != nil }},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {

@@ -30,6 +30,8 @@ var firstFields = map[protoreflect.Name]string{
 	"Terminal": "term size", "WindowSize": "rows columns",
 
 	"CIRun": "variables checks_sources", // came with JobSpec.ci_run, whose feature covers them
+
+	"SharingRules": "previous is_hook is_spare", // came with Workspace.rules, whose feature covers them
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.

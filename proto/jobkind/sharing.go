@@ -1,6 +1,7 @@
 package jobkind
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -19,7 +20,7 @@ const NeedsOwnSlot = "it cannot share the workspace, so it needs a slot"
 // NotSharedNotice begins the line that says why a command does not run in the workspace of another job.
 const NotSharedNotice = "this command does not share the workspace of job "
 
-// SecondWorkspaceNotice begins the message in which a worker says that a command runs in an
+// SecondWorkspaceNotice begins the message in which a worker of 0.13.0 says that a command runs in an
 // additional workspace.
 const SecondWorkspaceNotice = "this is a second workspace"
 
@@ -32,35 +33,50 @@ func DescribeNotSharing(job uint64, why string) string {
 	return fmt.Sprintf("%s%d, since %s", NotSharedNotice, job, why)
 }
 
+// IsPlain reports whether a command in a workspace is neither a shell nor has --live. A command that joins
+// another follows edits in any case.
+func IsPlain(w *pb.Workspace) bool {
+	isLive := w.GetIsLive() || (w.GetFollowsEdits() && w.GetShares() == 0)
+	return !isLive && !w.GetHasPrompts()
+}
+
+// PreviousCommand returns the number of the command that a workspace must have run before this one, or 0.
+func PreviousCommand(w *pb.Workspace) uint64 {
+	if rules := w.GetRules(); rules != nil {
+		return rules.Previous
+	}
+	return max(w.GetCommand(), 1) - 1
+}
+
 // WhyNotShared returns the reason why command must not run in the workspace of the running job, or
 // "" if it may. The two specs must have the same CacheHint. The caller must also compare their
-// secrets.
-func WhyNotShared(running, command *pb.JobSpec) string {
+// secrets. isOwn means that the reason is a setting that command has, and not one that it lacks.
+func WhyNotShared(running, command *pb.JobSpec) (why string, isOwn bool) {
 	isSameService := func(a, b *pb.Service) bool { return proto.Equal(a, b) }
-	switch {
-	case command.GetWorkspace().GetFresh():
-		return "it has --fresh"
-	case command.GetPull():
-		return "it has --pull"
-	case !command.GetWorkspace().GetWriteBack():
-		return "it has --no-write-back"
-	case !running.GetWorkspace().GetWriteBack():
-		return "that job has --no-write-back"
-	case networkOf(running) != networkOf(command):
-		return "their networks differ"
-	case !haveSameLimits(running, command):
-		return "their limits differ"
-	case !slices.EqualFunc(running.Services, command.Services, isSameService):
-		return "their services differ"
-	case command.GetSandbox() != nil && !slices.Equal(running.Caches, command.Caches):
-		// in a container, caches are mounts
-		return "their caches differ"
-	case len(command.Inputs) > 0:
-		return "it has --input"
-	case command.Concurrency != nil:
-		return "it has --concurrency"
+	haveOtherMounts := command.GetSandbox() != nil && !slices.Equal(running.Caches, command.Caches) // in a container, caches are mounts
+	for _, obstacle := range []struct {
+		why          string
+		holds, isOwn bool
+	}{
+		{"it has --fresh", command.GetWorkspace().GetFresh(), true},
+		{"it has --pull", command.GetPull(), true},
+		{"it has --no-write-back", !command.GetWorkspace().GetWriteBack(), true},
+		{"that job has --no-write-back", !running.GetWorkspace().GetWriteBack(), false},
+		{"their networks differ", networkOf(running) != networkOf(command), networkOf(command) != ""},
+		{"their limits differ", !haveSameLimits(running, command), !haveSameLimits(&pb.JobSpec{}, command)},
+		{"their services differ", !slices.EqualFunc(running.Services, command.Services, isSameService), len(command.Services) > 0},
+		{"their caches differ", haveOtherMounts, len(command.Caches) > 0},
+		{"it has --input", len(command.Inputs) > 0, true},
+		{"it has --concurrency", command.Concurrency != nil, true},
+	} {
+		if obstacle.holds && obstacle.isOwn {
+			return obstacle.why, true
+		}
+		if obstacle.holds {
+			why = cmp.Or(why, obstacle.why)
+		}
 	}
-	return ""
+	return why, false
 }
 
 func networkOf(s *pb.JobSpec) string {

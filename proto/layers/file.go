@@ -26,6 +26,10 @@ const (
 	// LackedHistory appears beside MissedHistory if the sent history refers to that object, and --git-history all
 	// would have sent it. A command that has lacked such an object does not succeed.
 	LackedHistory = "weir-lacked-history"
+	// MissedBy and LackedBy begin the names of the files that appear just before MissedHistory and LackedHistory. The
+	// rest of the name is the asking git's WEIR_JOB_ID, which may be empty.
+	MissedBy = "weir-missed-by-"
+	LackedBy = "weir-lacked-by-"
 	// HeldBack is a file in .git with a one-line message. The message names the files from git's
 	// history that the client has not sent because they may be confidential.
 	HeldBack = "weir-held-back"

@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Refusal says why a command cannot join the job in Workspace.shares.
+type WorkspaceReport_Refusal int32
+
+const (
+	WorkspaceReport_REFUSAL_UNSPECIFIED WorkspaceReport_Refusal = 0
+	WorkspaceReport_REFUSAL_NOT_RUNNING WorkspaceReport_Refusal = 1 // the job does not run on this worker, or no longer
+	WorkspaceReport_REFUSAL_SETTINGS    WorkspaceReport_Refusal = 2 // the two jobs' specs or secrets differ
+	WorkspaceReport_REFUSAL_STATE       WorkspaceReport_Refusal = 3 // the workspace does not suit the command
+)
+
+// Enum value maps for WorkspaceReport_Refusal.
+var (
+	WorkspaceReport_Refusal_name = map[int32]string{
+		0: "REFUSAL_UNSPECIFIED",
+		1: "REFUSAL_NOT_RUNNING",
+		2: "REFUSAL_SETTINGS",
+		3: "REFUSAL_STATE",
+	}
+	WorkspaceReport_Refusal_value = map[string]int32{
+		"REFUSAL_UNSPECIFIED": 0,
+		"REFUSAL_NOT_RUNNING": 1,
+		"REFUSAL_SETTINGS":    2,
+		"REFUSAL_STATE":       3,
+	}
+)
+
+func (x WorkspaceReport_Refusal) Enum() *WorkspaceReport_Refusal {
+	p := new(WorkspaceReport_Refusal)
+	*p = x
+	return p
+}
+
+func (x WorkspaceReport_Refusal) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WorkspaceReport_Refusal) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_console_proto_enumTypes[0].Descriptor()
+}
+
+func (WorkspaceReport_Refusal) Type() protoreflect.EnumType {
+	return &file_weir_v1_console_proto_enumTypes[0]
+}
+
+func (x WorkspaceReport_Refusal) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WorkspaceReport_Refusal.Descriptor instead.
+func (WorkspaceReport_Refusal) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_console_proto_rawDescGZIP(), []int{5, 0}
+}
+
 type ConsoleMessage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Attach *AttachRequest         `protobuf:"bytes,1,opt,name=attach,proto3" json:"attach,omitempty"`
@@ -412,6 +465,7 @@ type ConsoleFrame struct {
 	//	*ConsoleFrame_End
 	//	*ConsoleFrame_Suspended
 	//	*ConsoleFrame_Signalled
+	//	*ConsoleFrame_Workspace
 	Content       isConsoleFrame_Content `protobuf_oneof:"content"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -517,6 +571,15 @@ func (x *ConsoleFrame) GetSignalled() bool {
 	return false
 }
 
+func (x *ConsoleFrame) GetWorkspace() *WorkspaceReport {
+	if x != nil {
+		if x, ok := x.Content.(*ConsoleFrame_Workspace); ok {
+			return x.Workspace
+		}
+	}
+	return nil
+}
+
 type isConsoleFrame_Content interface {
 	isConsoleFrame_Content()
 }
@@ -550,6 +613,10 @@ type ConsoleFrame_Signalled struct {
 	Signalled bool `protobuf:"varint,12,opt,name=signalled,proto3,oneof"` // the process has received its stop signal
 }
 
+type ConsoleFrame_Workspace struct {
+	Workspace *WorkspaceReport `protobuf:"bytes,13,opt,name=workspace,proto3,oneof"` // only for a job with Workspace.rules
+}
+
 func (*ConsoleFrame_Data) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_ErrorData) isConsoleFrame_Content() {}
@@ -564,6 +631,85 @@ func (*ConsoleFrame_Suspended) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_Signalled) isConsoleFrame_Content() {}
 
+func (*ConsoleFrame_Workspace) isConsoleFrame_Content() {}
+
+// WorkspaceReport tells a client about its command's workspace. A job may get one before it starts, and one at its end.
+type WorkspaceReport struct {
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Refusal       WorkspaceReport_Refusal `protobuf:"varint,1,opt,name=refusal,proto3,enum=weir.v1.WorkspaceReport_Refusal" json:"refusal,omitempty"`
+	Why           string                  `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"` // the refusal in words, which follow "since"
+	IsNew         bool                    `protobuf:"varint,3,opt,name=is_new,json=isNew,proto3" json:"is_new,omitempty"`
+	Commands      []uint64                `protobuf:"varint,4,rep,packed,name=commands,proto3" json:"commands,omitempty"`                        // the numbers of the latest commands that the workspace has not missed
+	HasNoOutputs  bool                    `protobuf:"varint,5,opt,name=has_no_outputs,json=hasNoOutputs,proto3" json:"has_no_outputs,omitempty"` // at the end, in the spare workspace: the command has written no ignored file
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkspaceReport) Reset() {
+	*x = WorkspaceReport{}
+	mi := &file_weir_v1_console_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkspaceReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkspaceReport) ProtoMessage() {}
+
+func (x *WorkspaceReport) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_console_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkspaceReport.ProtoReflect.Descriptor instead.
+func (*WorkspaceReport) Descriptor() ([]byte, []int) {
+	return file_weir_v1_console_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WorkspaceReport) GetRefusal() WorkspaceReport_Refusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return WorkspaceReport_REFUSAL_UNSPECIFIED
+}
+
+func (x *WorkspaceReport) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+func (x *WorkspaceReport) GetIsNew() bool {
+	if x != nil {
+		return x.IsNew
+	}
+	return false
+}
+
+func (x *WorkspaceReport) GetCommands() []uint64 {
+	if x != nil {
+		return x.Commands
+	}
+	return nil
+}
+
+func (x *WorkspaceReport) GetHasNoOutputs() bool {
+	if x != nil {
+		return x.HasNoOutputs
+	}
+	return false
+}
+
 type ConsoleEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcome       *Outcome               `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"` // only for a guest process; a job's outcome comes from the cluster
@@ -574,7 +720,7 @@ type ConsoleEnd struct {
 
 func (x *ConsoleEnd) Reset() {
 	*x = ConsoleEnd{}
-	mi := &file_weir_v1_console_proto_msgTypes[5]
+	mi := &file_weir_v1_console_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +732,7 @@ func (x *ConsoleEnd) String() string {
 func (*ConsoleEnd) ProtoMessage() {}
 
 func (x *ConsoleEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_console_proto_msgTypes[5]
+	mi := &file_weir_v1_console_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +745,7 @@ func (x *ConsoleEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEnd.ProtoReflect.Descriptor instead.
 func (*ConsoleEnd) Descriptor() ([]byte, []int) {
-	return file_weir_v1_console_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_console_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ConsoleEnd) GetOutcome() *Outcome {
@@ -653,7 +799,7 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06ticket\x18\x03 \x01(\tR\x06ticket\x12\x14\n" +
-	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xeb\x01\n" +
+	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xa5\x02\n" +
 	"\fConsoleFrame\x12\x14\n" +
 	"\x04data\x18\x01 \x01(\fH\x00R\x04data\x12\x1f\n" +
 	"\n" +
@@ -662,8 +808,20 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x05ready\x18\x04 \x01(\tH\x00R\x05ready\x12'\n" +
 	"\x03end\x18\x05 \x01(\v2\x13.weir.v1.ConsoleEndH\x00R\x03end\x12\x1e\n" +
 	"\tsuspended\x18\x06 \x01(\bH\x00R\tsuspended\x12\x1e\n" +
-	"\tsignalled\x18\f \x01(\bH\x00R\tsignalledB\t\n" +
-	"\acontent\"J\n" +
+	"\tsignalled\x18\f \x01(\bH\x00R\tsignalled\x128\n" +
+	"\tworkspace\x18\r \x01(\v2\x18.weir.v1.WorkspaceReportH\x00R\tworkspaceB\t\n" +
+	"\acontent\"\x9e\x02\n" +
+	"\x0fWorkspaceReport\x12:\n" +
+	"\arefusal\x18\x01 \x01(\x0e2 .weir.v1.WorkspaceReport.RefusalR\arefusal\x12\x10\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\x12\x15\n" +
+	"\x06is_new\x18\x03 \x01(\bR\x05isNew\x12\x1a\n" +
+	"\bcommands\x18\x04 \x03(\x04R\bcommands\x12$\n" +
+	"\x0ehas_no_outputs\x18\x05 \x01(\bR\fhasNoOutputs\"d\n" +
+	"\aRefusal\x12\x17\n" +
+	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13REFUSAL_NOT_RUNNING\x10\x01\x12\x14\n" +
+	"\x10REFUSAL_SETTINGS\x10\x02\x12\x11\n" +
+	"\rREFUSAL_STATE\x10\x03\"J\n" +
 	"\n" +
 	"ConsoleEnd\x12*\n" +
 	"\aoutcome\x18\x01 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12\x10\n" +
@@ -684,36 +842,41 @@ func file_weir_v1_console_proto_rawDescGZIP() []byte {
 	return file_weir_v1_console_proto_rawDescData
 }
 
-var file_weir_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_weir_v1_console_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_weir_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_weir_v1_console_proto_goTypes = []any{
-	(*ConsoleMessage)(nil), // 0: weir.v1.ConsoleMessage
-	(*AttachRequest)(nil),  // 1: weir.v1.AttachRequest
-	(*GuestProcess)(nil),   // 2: weir.v1.GuestProcess
-	(*ConsoleHello)(nil),   // 3: weir.v1.ConsoleHello
-	(*ConsoleFrame)(nil),   // 4: weir.v1.ConsoleFrame
-	(*ConsoleEnd)(nil),     // 5: weir.v1.ConsoleEnd
-	(*WindowSize)(nil),     // 6: weir.v1.WindowSize
-	(*Terminal)(nil),       // 7: weir.v1.Terminal
-	(*Outcome)(nil),        // 8: weir.v1.Outcome
+	(WorkspaceReport_Refusal)(0), // 0: weir.v1.WorkspaceReport.Refusal
+	(*ConsoleMessage)(nil),       // 1: weir.v1.ConsoleMessage
+	(*AttachRequest)(nil),        // 2: weir.v1.AttachRequest
+	(*GuestProcess)(nil),         // 3: weir.v1.GuestProcess
+	(*ConsoleHello)(nil),         // 4: weir.v1.ConsoleHello
+	(*ConsoleFrame)(nil),         // 5: weir.v1.ConsoleFrame
+	(*WorkspaceReport)(nil),      // 6: weir.v1.WorkspaceReport
+	(*ConsoleEnd)(nil),           // 7: weir.v1.ConsoleEnd
+	(*WindowSize)(nil),           // 8: weir.v1.WindowSize
+	(*Terminal)(nil),             // 9: weir.v1.Terminal
+	(*Outcome)(nil),              // 10: weir.v1.Outcome
 }
 var file_weir_v1_console_proto_depIdxs = []int32{
-	1,  // 0: weir.v1.ConsoleMessage.attach:type_name -> weir.v1.AttachRequest
-	3,  // 1: weir.v1.ConsoleMessage.hello:type_name -> weir.v1.ConsoleHello
-	4,  // 2: weir.v1.ConsoleMessage.frames:type_name -> weir.v1.ConsoleFrame
-	6,  // 3: weir.v1.ConsoleMessage.size:type_name -> weir.v1.WindowSize
-	2,  // 4: weir.v1.AttachRequest.guest:type_name -> weir.v1.GuestProcess
-	7,  // 5: weir.v1.GuestProcess.terminal:type_name -> weir.v1.Terminal
-	5,  // 6: weir.v1.ConsoleFrame.end:type_name -> weir.v1.ConsoleEnd
-	8,  // 7: weir.v1.ConsoleEnd.outcome:type_name -> weir.v1.Outcome
-	0,  // 8: weir.v1.ConsoleService.Attach:input_type -> weir.v1.ConsoleMessage
-	0,  // 9: weir.v1.ConsoleService.Answer:input_type -> weir.v1.ConsoleMessage
-	0,  // 10: weir.v1.ConsoleService.Attach:output_type -> weir.v1.ConsoleMessage
-	0,  // 11: weir.v1.ConsoleService.Answer:output_type -> weir.v1.ConsoleMessage
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	2,  // 0: weir.v1.ConsoleMessage.attach:type_name -> weir.v1.AttachRequest
+	4,  // 1: weir.v1.ConsoleMessage.hello:type_name -> weir.v1.ConsoleHello
+	5,  // 2: weir.v1.ConsoleMessage.frames:type_name -> weir.v1.ConsoleFrame
+	8,  // 3: weir.v1.ConsoleMessage.size:type_name -> weir.v1.WindowSize
+	3,  // 4: weir.v1.AttachRequest.guest:type_name -> weir.v1.GuestProcess
+	9,  // 5: weir.v1.GuestProcess.terminal:type_name -> weir.v1.Terminal
+	7,  // 6: weir.v1.ConsoleFrame.end:type_name -> weir.v1.ConsoleEnd
+	6,  // 7: weir.v1.ConsoleFrame.workspace:type_name -> weir.v1.WorkspaceReport
+	0,  // 8: weir.v1.WorkspaceReport.refusal:type_name -> weir.v1.WorkspaceReport.Refusal
+	10, // 9: weir.v1.ConsoleEnd.outcome:type_name -> weir.v1.Outcome
+	1,  // 10: weir.v1.ConsoleService.Attach:input_type -> weir.v1.ConsoleMessage
+	1,  // 11: weir.v1.ConsoleService.Answer:input_type -> weir.v1.ConsoleMessage
+	1,  // 12: weir.v1.ConsoleService.Attach:output_type -> weir.v1.ConsoleMessage
+	1,  // 13: weir.v1.ConsoleService.Answer:output_type -> weir.v1.ConsoleMessage
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_console_proto_init() }
@@ -730,19 +893,21 @@ func file_weir_v1_console_proto_init() {
 		(*ConsoleFrame_End)(nil),
 		(*ConsoleFrame_Suspended)(nil),
 		(*ConsoleFrame_Signalled)(nil),
+		(*ConsoleFrame_Workspace)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_console_proto_rawDesc), len(file_weir_v1_console_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   6,
+			NumEnums:      1,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_weir_v1_console_proto_goTypes,
 		DependencyIndexes: file_weir_v1_console_proto_depIdxs,
+		EnumInfos:         file_weir_v1_console_proto_enumTypes,
 		MessageInfos:      file_weir_v1_console_proto_msgTypes,
 	}.Build()
 	File_weir_v1_console_proto = out.File

@@ -1336,7 +1336,9 @@ type Workspace struct {
 	IsLive     bool `protobuf:"varint,23,opt,name=is_live,json=isLive,proto3" json:"is_live,omitempty"` // with shares: the command would also follow edits if it had a workspace of its own
 	// A running job in whose workspace this job runs, if possible. Both jobs need follows_edits and
 	// write_back. From level 15.
-	Shares        uint64 `protobuf:"varint,22,opt,name=shares,proto3" json:"shares,omitempty"`
+	Shares uint64 `protobuf:"varint,22,opt,name=shares,proto3" json:"shares,omitempty"`
+	// Absent unless Pool.takes_sharing_rules. From level 23.
+	Rules         *SharingRules `protobuf:"bytes,24,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1448,6 +1450,78 @@ func (x *Workspace) GetShares() uint64 {
 	return 0
 }
 
+func (x *Workspace) GetRules() *SharingRules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+// SharingRules says that a client keeps the commands of its tree in one workspace. Other commands may then join the job
+// even without follows_edits, if it has write_back and takes input. The worker sends the client WorkspaceReports, and
+// cancels a job that cannot join the one in Workspace.shares.
+type SharingRules struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the command that the workspace must have run, or 0. Without SharingRules, that is the one before
+	// Workspace.command.
+	Previous      uint64 `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`
+	IsHook        bool   `protobuf:"varint,2,opt,name=is_hook,json=isHook,proto3" json:"is_hook,omitempty"`    // a git hook runs the command
+	IsSpare       bool   `protobuf:"varint,3,opt,name=is_spare,json=isSpare,proto3" json:"is_spare,omitempty"` // the workspace is the tree's spare one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharingRules) Reset() {
+	*x = SharingRules{}
+	mi := &file_weir_v1_job_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharingRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharingRules) ProtoMessage() {}
+
+func (x *SharingRules) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharingRules.ProtoReflect.Descriptor instead.
+func (*SharingRules) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SharingRules) GetPrevious() uint64 {
+	if x != nil {
+		return x.Previous
+	}
+	return 0
+}
+
+func (x *SharingRules) GetIsHook() bool {
+	if x != nil {
+		return x.IsHook
+	}
+	return false
+}
+
+func (x *SharingRules) GetIsSpare() bool {
+	if x != nil {
+		return x.IsSpare
+	}
+	return false
+}
+
 // Service is a container that runs as long as a job does. The job reaches it by its name.
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1465,7 +1539,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1551,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1564,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Service) GetName() string {
@@ -1553,7 +1627,7 @@ type ServiceFile struct {
 
 func (x *ServiceFile) Reset() {
 	*x = ServiceFile{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1639,7 @@ func (x *ServiceFile) String() string {
 func (*ServiceFile) ProtoMessage() {}
 
 func (x *ServiceFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1652,7 @@ func (x *ServiceFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceFile.ProtoReflect.Descriptor instead.
 func (*ServiceFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ServiceFile) GetSource() string {
@@ -1614,7 +1688,7 @@ type JobAbout struct {
 
 func (x *JobAbout) Reset() {
 	*x = JobAbout{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1700,7 @@ func (x *JobAbout) String() string {
 func (*JobAbout) ProtoMessage() {}
 
 func (x *JobAbout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1713,7 @@ func (x *JobAbout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
 func (*JobAbout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JobAbout) GetName() string {
@@ -1696,7 +1770,7 @@ type Checkout struct {
 
 func (x *Checkout) Reset() {
 	*x = Checkout{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1782,7 @@ func (x *Checkout) String() string {
 func (*Checkout) ProtoMessage() {}
 
 func (x *Checkout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1795,7 @@ func (x *Checkout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkout.ProtoReflect.Descriptor instead.
 func (*Checkout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Checkout) GetRepository() string {
@@ -1757,7 +1831,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1843,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1856,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -1820,7 +1894,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1906,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1919,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -1880,7 +1954,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +1966,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +1979,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -1936,7 +2010,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +2022,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2035,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -1998,7 +2072,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2084,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2097,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -2064,7 +2138,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2150,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2163,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -2113,7 +2187,7 @@ type SandboxJob struct {
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2199,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2212,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -2197,7 +2271,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2283,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2296,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -2375,7 +2449,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2461,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2474,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -2427,7 +2501,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2513,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2526,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EnvVar) GetName() string {
@@ -2479,7 +2553,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2565,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2578,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Label) GetName() string {
@@ -2538,7 +2612,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2624,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2637,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -2630,7 +2704,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2716,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2729,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -2777,7 +2851,7 @@ type ChangedSources struct {
 
 func (x *ChangedSources) Reset() {
 	*x = ChangedSources{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +2863,7 @@ func (x *ChangedSources) String() string {
 func (*ChangedSources) ProtoMessage() {}
 
 func (x *ChangedSources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +2876,7 @@ func (x *ChangedSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedSources.ProtoReflect.Descriptor instead.
 func (*ChangedSources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangedSources) GetFiles() []*ChangedSource {
@@ -2844,7 +2918,7 @@ type ChangedSource struct {
 
 func (x *ChangedSource) Reset() {
 	*x = ChangedSource{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2930,7 @@ func (x *ChangedSource) String() string {
 func (*ChangedSource) ProtoMessage() {}
 
 func (x *ChangedSource) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2943,7 @@ func (x *ChangedSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedSource.ProtoReflect.Descriptor instead.
 func (*ChangedSource) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangedSource) GetName() []byte {
@@ -2907,7 +2981,7 @@ type ServerWait struct {
 
 func (x *ServerWait) Reset() {
 	*x = ServerWait{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2919,7 +2993,7 @@ func (x *ServerWait) String() string {
 func (*ServerWait) ProtoMessage() {}
 
 func (x *ServerWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2932,7 +3006,7 @@ func (x *ServerWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerWait.ProtoReflect.Descriptor instead.
 func (*ServerWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ServerWait) GetSubject() uint64 {
@@ -2974,7 +3048,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3060,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3073,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -3027,7 +3101,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3113,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3126,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Phase) GetName() string {
@@ -3097,7 +3171,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3183,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3196,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -3235,7 +3309,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3321,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3334,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -3293,7 +3367,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3379,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3392,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -3401,7 +3475,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3487,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3500,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3637,7 +3711,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3723,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3736,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3704,20 +3778,22 @@ type Pool struct {
 	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`           // total slots of the connected workers
 	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"` // waiting jobs that no worker known to the pool could run
 	// These are always true, for scripts that read them in the JSON output.
-	TakesLayers   bool `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`
-	TakesEdits    bool `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`
-	TakesPrompts  bool `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"`
-	TakesPrepare  bool `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"`
-	TakesSharing  bool `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"`
-	TakesReaders  bool `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"`
-	TakesDonors   bool `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TakesLayers  bool `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`
+	TakesEdits   bool `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`
+	TakesPrompts bool `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"`
+	TakesPrepare bool `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"`
+	TakesSharing bool `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"`
+	TakesReaders bool `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"`
+	TakesDonors  bool `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`
+	// The cluster has level 23, and workers with workspaces are connected, all of which know Workspace.rules.
+	TakesSharingRules bool `protobuf:"varint,26,opt,name=takes_sharing_rules,json=takesSharingRules,proto3" json:"takes_sharing_rules,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3729,7 +3805,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3742,7 +3818,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Pool) GetName() string {
@@ -3885,6 +3961,13 @@ func (x *Pool) GetTakesDonors() bool {
 	return false
 }
 
+func (x *Pool) GetTakesSharingRules() bool {
+	if x != nil {
+		return x.TakesSharingRules
+	}
+	return false
+}
+
 // PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes and
 // wait_limit_ms apply to jobs that do not set their own. If the pool sets one of these limits, no
 // job may ask for more.
@@ -3935,7 +4018,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4030,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4043,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -4184,7 +4267,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4279,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4292,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -4271,7 +4354,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4366,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4379,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Worker) GetPool() string {
@@ -4521,7 +4604,7 @@ type WorkerDeliveries struct {
 
 func (x *WorkerDeliveries) Reset() {
 	*x = WorkerDeliveries{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4616,7 @@ func (x *WorkerDeliveries) String() string {
 func (*WorkerDeliveries) ProtoMessage() {}
 
 func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4629,7 @@ func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeliveries.ProtoReflect.Descriptor instead.
 func (*WorkerDeliveries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WorkerDeliveries) GetArtifacts() uint32 {
@@ -4580,7 +4663,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4592,7 +4675,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4605,7 +4688,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4627,7 +4710,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4722,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4735,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4689,7 +4772,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4701,7 +4784,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4714,7 +4797,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4749,7 +4832,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4761,7 +4844,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4774,7 +4857,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4802,7 +4885,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4814,7 +4897,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4827,7 +4910,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4855,7 +4938,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4867,7 +4950,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4880,7 +4963,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4908,7 +4991,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4920,7 +5003,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4933,7 +5016,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4961,7 +5044,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5056,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5069,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Revision) GetCommit() string {
@@ -5022,7 +5105,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5117,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5130,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Client) GetName() string {
@@ -5138,7 +5221,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5150,7 +5233,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5163,7 +5246,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -5195,7 +5278,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5290,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5303,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -5270,7 +5353,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[49]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5365,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[49]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5378,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -5328,7 +5411,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[50]
+	mi := &file_weir_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5423,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[50]
+	mi := &file_weir_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5436,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Capability) GetId() string {
@@ -5476,7 +5559,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x03git\x18\x02 \x03(\tR\x03git\x12\x12\n" +
 	"\x04tree\x18\x03 \x01(\tR\x04tree\x12\x18\n" +
 	"\aproject\x18\x04 \x01(\tR\aproject\x12\x16\n" +
-	"\x06donors\x18\x05 \x03(\tR\x06donors\"\xcd\x02\n" +
+	"\x06donors\x18\x05 \x03(\tR\x06donors\"\xfa\x02\n" +
 	"\tWorkspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\x04R\acommand\x12\x14\n" +
@@ -5491,7 +5574,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vhas_prompts\x18\x15 \x01(\bR\n" +
 	"hasPrompts\x12\x17\n" +
 	"\ais_live\x18\x17 \x01(\bR\x06isLive\x12\x16\n" +
-	"\x06shares\x18\x16 \x01(\x04R\x06shares\"\xc2\x01\n" +
+	"\x06shares\x18\x16 \x01(\x04R\x06shares\x12+\n" +
+	"\x05rules\x18\x18 \x01(\v2\x15.weir.v1.SharingRulesR\x05rules\"^\n" +
+	"\fSharingRules\x12\x1a\n" +
+	"\bprevious\x18\x01 \x01(\x04R\bprevious\x12\x17\n" +
+	"\ais_hook\x18\x02 \x01(\bR\x06isHook\x12\x19\n" +
+	"\bis_spare\x18\x03 \x01(\bR\aisSpare\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
@@ -5700,7 +5788,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\xad\x05\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xdd\x05\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -5727,7 +5815,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rtakes_prepare\x18\x16 \x01(\bR\ftakesPrepare\x12#\n" +
 	"\rtakes_sharing\x18\x17 \x01(\bR\ftakesSharing\x12#\n" +
 	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\x12!\n" +
-	"\ftakes_donors\x18\x19 \x01(\bR\vtakesDonors\"\xe5\t\n" +
+	"\ftakes_donors\x18\x19 \x01(\bR\vtakesDonors\x12.\n" +
+	"\x13takes_sharing_rules\x18\x1a \x01(\bR\x11takesSharingRules\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -5965,7 +6054,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),            // 0: weir.v1.JobState
 	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
@@ -5983,134 +6072,136 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*WindowSize)(nil),       // 13: weir.v1.WindowSize
 	(*UploadLayers)(nil),     // 14: weir.v1.UploadLayers
 	(*Workspace)(nil),        // 15: weir.v1.Workspace
-	(*Service)(nil),          // 16: weir.v1.Service
-	(*ServiceFile)(nil),      // 17: weir.v1.ServiceFile
-	(*JobAbout)(nil),         // 18: weir.v1.JobAbout
-	(*Checkout)(nil),         // 19: weir.v1.Checkout
-	(*JobSummary)(nil),       // 20: weir.v1.JobSummary
-	(*Limits)(nil),           // 21: weir.v1.Limits
-	(*Concurrency)(nil),      // 22: weir.v1.Concurrency
-	(*SealedSecrets)(nil),    // 23: weir.v1.SealedSecrets
-	(*CommandJob)(nil),       // 24: weir.v1.CommandJob
-	(*ObuilderJob)(nil),      // 25: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),       // 26: weir.v1.SandboxJob
-	(*DockerJob)(nil),        // 27: weir.v1.DockerJob
-	(*CustomJob)(nil),        // 28: weir.v1.CustomJob
-	(*EnvVar)(nil),           // 29: weir.v1.EnvVar
-	(*Label)(nil),            // 30: weir.v1.Label
-	(*GitContext)(nil),       // 31: weir.v1.GitContext
-	(*Outcome)(nil),          // 32: weir.v1.Outcome
-	(*ChangedSources)(nil),   // 33: weir.v1.ChangedSources
-	(*ChangedSource)(nil),    // 34: weir.v1.ChangedSource
-	(*ServerWait)(nil),       // 35: weir.v1.ServerWait
-	(*Usage)(nil),            // 36: weir.v1.Usage
-	(*Phase)(nil),            // 37: weir.v1.Phase
-	(*Attempt)(nil),          // 38: weir.v1.Attempt
-	(*Reservation)(nil),      // 39: weir.v1.Reservation
-	(*LogInfo)(nil),          // 40: weir.v1.LogInfo
-	(*Job)(nil),              // 41: weir.v1.Job
-	(*FirstError)(nil),       // 42: weir.v1.FirstError
-	(*Pool)(nil),             // 43: weir.v1.Pool
-	(*PoolConfig)(nil),       // 44: weir.v1.PoolConfig
-	(*Pause)(nil),            // 45: weir.v1.Pause
-	(*Worker)(nil),           // 46: weir.v1.Worker
-	(*WorkerDeliveries)(nil), // 47: weir.v1.WorkerDeliveries
-	(*WorkerDeath)(nil),      // 48: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),      // 49: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),    // 50: weir.v1.FailureStreak
-	(*WorkerResources)(nil),  // 51: weir.v1.WorkerResources
-	(*ClientIsolation)(nil),  // 52: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),   // 53: weir.v1.MissingFeature
-	(*Disk)(nil),             // 54: weir.v1.Disk
-	(*Revision)(nil),         // 55: weir.v1.Revision
-	(*Client)(nil),           // 56: weir.v1.Client
-	(*SharedJobs)(nil),       // 57: weir.v1.SharedJobs
-	(*ClientInPool)(nil),     // 58: weir.v1.ClientInPool
-	(*PrunedHint)(nil),       // 59: weir.v1.PrunedHint
-	(*Capability)(nil),       // 60: weir.v1.Capability
-	(*Artifacts)(nil),        // 61: weir.v1.Artifacts
-	(CacheSharing)(0),        // 62: weir.v1.CacheSharing
+	(*SharingRules)(nil),     // 16: weir.v1.SharingRules
+	(*Service)(nil),          // 17: weir.v1.Service
+	(*ServiceFile)(nil),      // 18: weir.v1.ServiceFile
+	(*JobAbout)(nil),         // 19: weir.v1.JobAbout
+	(*Checkout)(nil),         // 20: weir.v1.Checkout
+	(*JobSummary)(nil),       // 21: weir.v1.JobSummary
+	(*Limits)(nil),           // 22: weir.v1.Limits
+	(*Concurrency)(nil),      // 23: weir.v1.Concurrency
+	(*SealedSecrets)(nil),    // 24: weir.v1.SealedSecrets
+	(*CommandJob)(nil),       // 25: weir.v1.CommandJob
+	(*ObuilderJob)(nil),      // 26: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),       // 27: weir.v1.SandboxJob
+	(*DockerJob)(nil),        // 28: weir.v1.DockerJob
+	(*CustomJob)(nil),        // 29: weir.v1.CustomJob
+	(*EnvVar)(nil),           // 30: weir.v1.EnvVar
+	(*Label)(nil),            // 31: weir.v1.Label
+	(*GitContext)(nil),       // 32: weir.v1.GitContext
+	(*Outcome)(nil),          // 33: weir.v1.Outcome
+	(*ChangedSources)(nil),   // 34: weir.v1.ChangedSources
+	(*ChangedSource)(nil),    // 35: weir.v1.ChangedSource
+	(*ServerWait)(nil),       // 36: weir.v1.ServerWait
+	(*Usage)(nil),            // 37: weir.v1.Usage
+	(*Phase)(nil),            // 38: weir.v1.Phase
+	(*Attempt)(nil),          // 39: weir.v1.Attempt
+	(*Reservation)(nil),      // 40: weir.v1.Reservation
+	(*LogInfo)(nil),          // 41: weir.v1.LogInfo
+	(*Job)(nil),              // 42: weir.v1.Job
+	(*FirstError)(nil),       // 43: weir.v1.FirstError
+	(*Pool)(nil),             // 44: weir.v1.Pool
+	(*PoolConfig)(nil),       // 45: weir.v1.PoolConfig
+	(*Pause)(nil),            // 46: weir.v1.Pause
+	(*Worker)(nil),           // 47: weir.v1.Worker
+	(*WorkerDeliveries)(nil), // 48: weir.v1.WorkerDeliveries
+	(*WorkerDeath)(nil),      // 49: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),      // 50: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),    // 51: weir.v1.FailureStreak
+	(*WorkerResources)(nil),  // 52: weir.v1.WorkerResources
+	(*ClientIsolation)(nil),  // 53: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),   // 54: weir.v1.MissingFeature
+	(*Disk)(nil),             // 55: weir.v1.Disk
+	(*Revision)(nil),         // 56: weir.v1.Revision
+	(*Client)(nil),           // 57: weir.v1.Client
+	(*SharedJobs)(nil),       // 58: weir.v1.SharedJobs
+	(*ClientInPool)(nil),     // 59: weir.v1.ClientInPool
+	(*PrunedHint)(nil),       // 60: weir.v1.PrunedHint
+	(*Capability)(nil),       // 61: weir.v1.Capability
+	(*Artifacts)(nil),        // 62: weir.v1.Artifacts
+	(CacheSharing)(0),        // 63: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	24, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	25, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	26, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	27, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	28, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	31, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	30, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	23, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	22, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	21, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	16, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	25, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	26, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	27, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	28, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	29, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	32, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	31, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	24, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	23, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	22, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	17, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
 	14, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
 	15, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
 	12, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
 	11, // 14: weir.v1.JobSpec.ci_run:type_name -> weir.v1.CIRun
-	29, // 15: weir.v1.CIRun.variables:type_name -> weir.v1.EnvVar
+	30, // 15: weir.v1.CIRun.variables:type_name -> weir.v1.EnvVar
 	13, // 16: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	29, // 17: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	17, // 18: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	19, // 19: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
-	29, // 20: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	24, // 21: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	29, // 22: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	30, // 23: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
-	1,  // 24: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	37, // 25: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	36, // 26: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
-	4,  // 27: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
-	2,  // 28: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
-	3,  // 29: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	35, // 30: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
-	33, // 31: weir.v1.Outcome.changed_sources:type_name -> weir.v1.ChangedSources
-	34, // 32: weir.v1.ChangedSources.files:type_name -> weir.v1.ChangedSource
-	32, // 33: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	40, // 34: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	39, // 35: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	32, // 36: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	5,  // 37: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
-	10, // 38: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 39: weir.v1.Job.state:type_name -> weir.v1.JobState
-	32, // 40: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	38, // 41: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	22, // 42: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	61, // 43: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	18, // 44: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	20, // 45: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	8,  // 46: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	42, // 47: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	44, // 48: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	45, // 49: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	44, // 50: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	7,  // 51: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	7,  // 52: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	62, // 53: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	7,  // 54: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	6,  // 55: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	7,  // 56: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	7,  // 57: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	30, // 58: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	45, // 59: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	55, // 60: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	54, // 61: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	53, // 62: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	52, // 63: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	51, // 64: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	50, // 65: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	49, // 66: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	48, // 67: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	47, // 68: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
-	21, // 69: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	58, // 70: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	57, // 71: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	8,  // 72: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	9,  // 73: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	74, // [74:74] is the sub-list for method output_type
-	74, // [74:74] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	16, // 17: weir.v1.Workspace.rules:type_name -> weir.v1.SharingRules
+	30, // 18: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	18, // 19: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	20, // 20: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
+	30, // 21: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	25, // 22: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	30, // 23: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	31, // 24: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
+	1,  // 25: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	38, // 26: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	37, // 27: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	4,  // 28: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	2,  // 29: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
+	3,  // 30: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
+	36, // 31: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	34, // 32: weir.v1.Outcome.changed_sources:type_name -> weir.v1.ChangedSources
+	35, // 33: weir.v1.ChangedSources.files:type_name -> weir.v1.ChangedSource
+	33, // 34: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	41, // 35: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	40, // 36: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	33, // 37: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	5,  // 38: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
+	10, // 39: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 40: weir.v1.Job.state:type_name -> weir.v1.JobState
+	33, // 41: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	39, // 42: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	23, // 43: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	62, // 44: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	19, // 45: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	21, // 46: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	8,  // 47: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	43, // 48: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	45, // 49: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	46, // 50: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	45, // 51: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	7,  // 52: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	7,  // 53: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	63, // 54: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	7,  // 55: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	6,  // 56: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	7,  // 57: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	7,  // 58: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	31, // 59: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	46, // 60: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	56, // 61: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	55, // 62: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	54, // 63: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	53, // 64: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	52, // 65: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	51, // 66: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	50, // 67: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	49, // 68: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	48, // 69: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
+	22, // 70: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	59, // 71: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	58, // 72: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 73: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 74: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -6126,18 +6217,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[17].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[18].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[22].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -43,6 +43,8 @@ type Console struct {
 	// Notice shows the user a one-line message from weir itself, given without a newline. It may be
 	// nil.
 	Notice func(line string)
+	// Workspace sends the client a report on its workspace. It may be nil.
+	Workspace func(*pb.WorkspaceReport)
 }
 
 // Terminal describes the user's terminal: TERM, the size at the start, and later sizes.
@@ -81,6 +83,13 @@ func (c *Console) reportStopAfter(ctx context.Context) (forget func() bool) {
 			c.Stopping()
 		}
 	})
+}
+
+// ReportWorkspace calls c.Workspace, unless c or c.Workspace is nil.
+func (c *Console) ReportWorkspace(report *pb.WorkspaceReport) {
+	if c != nil && c.Workspace != nil {
+		c.Workspace(report)
+	}
 }
 
 // ShowNotice calls c.Notice, unless c or c.Notice is nil.

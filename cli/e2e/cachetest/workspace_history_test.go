@@ -204,7 +204,7 @@ var (
 	printedResult = regexp.MustCompile(`(?m)^result: .*`)
 	// coldLine matches the messages in which weir warns that a command will rebuild more than it
 	// would locally.
-	coldLine = regexp.MustCompile(`empty workspace|has missed a command|count as changed`)
+	coldLine = regexp.MustCompile(`empty workspace|count as changed`)
 )
 
 // compareCommand runs a script through weir exec and locally. Both runs must have the same result

@@ -221,7 +221,7 @@ func TestLostWorker(t *testing.T) {
 	started, output := w.startSleeper("echo >>" + runs)
 	lost := w.findLastJob().Id
 	w.Must(w.workers["w1"].Signal(syscall.SIGSTOP))
-	waiting := w.command("bash", "-c", "echo input | weir exec -- cat")
+	waiting := w.inNewTree("touch a").command("bash", "-c", "echo input | weir exec -- cat")
 	var moved weirtest.Buffer
 	waiting.Stdout = &moved
 	w.Must(waiting.Start())

@@ -20,7 +20,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	w.runSubtests(map[string]func(*world){
 		"commits": commitsAreStored, "commits in submodules": submoduleCommitsAreStored,
 		"commits in new repositories": newRepositoriesAreStored, "commits in a worktree": worktreeCommitsAreStored,
-		"deletions": deletionsAreListed, "second workspace": secondWorkspaceIsNamed,
+		"deletions": deletionsAreListed,
 	})
 	for _, end := range []struct {
 		name           string
@@ -157,12 +157,4 @@ func deletionsAreListed(w *world) {
 		w.expect("weir exec -- true", result{Err: "lists them in DIR/.weir-changes/deleted"})
 		w.expect(fmt.Sprintf("weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/deleted", job.Id), result{Out: want})
 	}
-}
-
-func secondWorkspaceIsNamed(w *world) {
-	w = w.inNewTree("echo 1 >a")
-	w.startBash()
-	first := w.findLastJob().Id
-	w.expect("weir exec -- true", result{Err: fmt.Sprintf("since job %d is using this working tree's; --job %[1]d runs", first)})
-	w.expect("weir exec -- true", result{Err: "this is a second workspace"})
 }

@@ -55,7 +55,11 @@ type pipedShell struct {
 }
 
 func (w *world) startPipedShell(args ...string) *pipedShell {
-	s := &pipedShell{w: w, cmd: w.command(w.Binary, args...)}
+	return w.startPiped(w.command(w.Binary, args...))
+}
+
+func (w *world) startPiped(cmd *exec.Cmd) *pipedShell {
+	s := &pipedShell{w: w, cmd: cmd}
 	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.errs
 	var err error
 	s.lines, err = s.cmd.StdinPipe()

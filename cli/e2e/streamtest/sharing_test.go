@@ -3,6 +3,7 @@
 package streamtest
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"syscall"
@@ -145,17 +146,25 @@ func (w *world) startWaiter(script string) *pipedShell {
 	return s
 }
 
-// One command, like a git hook, temporarily replaces the user's unstaged edits while an earlier
-// command ends. The earlier command must not write that change back.
+// A plain command takes along what a later one has written so far, but leaves it to a later shell.
 func laterCommandKeepsItsChanges(w *world) {
-	w = w.inNewTree("echo unstaged >a")
+	w = w.inNewTree("echo 1 >a")
 	w.startSleeper("", "--live")
 	test := w.startWaiter("true")
-	hook := w.startWaiter("echo staged >a")
+	formatter := w.startWaiter("echo half >a")
+	test.expectEnd("changed a;")
+	formatter.expectLine("echo formatted >a", "")
+	formatter.expectEnd("changed a;")
+	w.expect("cat a", result{Out: "formatted\n"})
+
+	test = w.startWaiter("true")
+	s := w.startPipedShell("shell")
+	s.awaitPrompt()
+	_, err := fmt.Fprintln(s.lines, "echo 2 >a; echo busy; sleep 600")
+	w.Must(err)
+	w.WaitUntil("the shell's line", func() bool { return strings.Contains(s.out.String(), "busy") })
 	test.expectEndWith(`the changes to "a" come back with those of another command`)
-	w.expect("cat a", result{Out: "unstaged\n"})
-	hook.expectLine("echo formatted >a", "")
-	hook.expectEnd("changed a;")
+	w.expect("cat a", result{Out: "formatted\n"})
 }
 
 func cancellationIsToldToOthers(w *world) {
@@ -165,7 +174,7 @@ func cancellationIsToldToOthers(w *world) {
 	generator := w.startWaiter("echo 2 >a")
 	w.Must(test.cmd.Process.Signal(syscall.SIGINT))
 	awaitExitCode(test.cmd)
-	generator.expectEnd(`the changes to "a" do not come back, since a command that was stopped may have made them`)
+	generator.expectFailure(`the command exited with 0, but the changes to "a" do not come back`)
 	w.expect("cat a", result{Out: "1\n"})
 }
 
@@ -215,13 +224,13 @@ func joiningCommandGetsUsersGit(w *world) {
 }
 
 // A command that cannot share the shell's workspace gets a spare one. Later commands must not use
-// the spare workspace, whose dependencies are older.
+// the spare workspace.
 func TestSpareWorkspaceDoesNotReplaceTheShells(t *testing.T) {
 	t.Parallel()
 	w := startWorld(t, 1, 1).inNewTree("echo deps >.gitignore")
 	s := w.startPipedShell("shell")
 	w.startWorker("w2", 1)
-	w.expect("weir exec --no-write-back -- sh -c 'echo old >deps'", result{Err: jobkind.NotSharedNotice})
+	w.expect("weir exec --no-write-back --prepare 'echo old >deps' -- cat deps", result{Out: "old\n", Err: jobkind.NotSharedNotice})
 	s.expectLine("echo new >deps", "")
 	s.expectEnd()
 	w.expect("weir exec -- cat deps", result{Out: "new\n"})
@@ -244,27 +253,39 @@ func resizedShellTakesNothing(w *world) {
 func TestCommandsThatDoNotShare(t *testing.T) {
 	t.Parallel()
 	w := startWorld(t, 1, 3).inNewTree("echo deps >.gitignore; echo one >$SHARED/one; echo two >$SHARED/two" + commitAll)
-	s := w.startPipedShell("shell", "--allow-shell", "--secret", "key:"+w.shared+"/one")
-	s.expectLine("touch deps", "")
-	job := w.findLastJob().Id
 	const same = "--allow-shell --secret key:$SHARED/one "
-	w.expect("weir exec "+same+"-- sh -c 'ls deps; wc -c <$WEIR_SECRETS/key'", result{Out: "deps\n4\n"})
-	for flags, why := range map[string]string{
-		"":                                       "their secrets or credentials differ",
-		"--allow-shell --secret key:$SHARED/two": "their secrets or credentials differ",
-		"--secret key:$SHARED/one":               "it has secrets without --allow-shell",
-		same + "--prepare true":                  "its prepare has not run there",
-		same + "--fresh":                         "it has --fresh",
-		same + "--no-write-back":                 "it has --no-write-back",
+	const commit = "git -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m one"
+	var s *pipedShell
+	var job uint64
+	for _, c := range []struct {
+		line, flags, why string
+		replaces         bool // the command's workspace becomes the main one
+	}{
+		{flags: "--allow-shell --secret key:$SHARED/two", why: "their secrets or credentials differ"},
+		{flags: "--secret key:$SHARED/one", why: "it has secrets without --allow-shell"},
+		{flags: same + "--no-write-back", why: "it has --no-write-back"},
+		{why: "their secrets or credentials differ", replaces: true},
+		{flags: same + "--prepare true", why: "its prepare has not run there", replaces: true},
+		{flags: same + "--fresh", why: "it has --fresh", replaces: true},
+		{line: commit, flags: same, why: "HEAD or the stash has moved there", replaces: true},
 	} {
-		got := w.runScript("weir exec " + flags + " -- test ! -e deps")
-		if got.Code != 0 || !strings.Contains(got.Err, jobkind.DescribeNotSharing(job, why)) || strings.Count(got.Err, fmt.Sprint("job ", job)) != 1 {
-			t.Errorf("%s: %+v, want one line with %q", flags, got, why)
+		if s == nil {
+			s = w.startPipedShell("shell", "--allow-shell", "--secret", "key:"+w.shared+"/one")
+			job = w.findLastJob().Id
 		}
+		s.expectLine("echo 1 >deps; "+cmp.Or(c.line, "true"), "")
+		got := w.runScript("weir exec " + c.flags + " -- test ! -e deps")
+		if got.Code != 0 || !strings.Contains(got.Err, jobkind.DescribeNotSharing(job, c.why)) || strings.Count(got.Err, fmt.Sprint("job ", job)) != 1 {
+			t.Errorf("%s: %+v, want one line with %q", c.flags, got, c.why)
+		}
+		if !c.replaces {
+			w.expect("weir exec "+same+"-- sh -c 'ls deps; wc -c <$WEIR_SECRETS/key'", result{Out: "deps\n4\n"})
+			continue
+		}
+		w.expect("weir exec "+same+"-- test ! -e deps", result{})
+		s.expectEndWith()
+		s = nil
 	}
-	s.expectLine("git -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m one", "")
-	w.expect("weir exec "+same+"-- test ! -e deps", result{Err: jobkind.DescribeNotSharing(job, "HEAD or the stash has moved there")})
-	s.expectEndWith()
 }
 
 // checkSharedHomeAndNetwork checks that commands in one workspace share their home directory and

@@ -54,7 +54,7 @@ func TestWorkspace(t *testing.T) {
 				w.Errorf("an admin has submitted a job with a workspace: %v", err)
 			}
 			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{})
-			w.expect(`weir exec -- ls`, result{Out: "kept\n", Err: "has missed a command"})
+			w.expect(`weir exec -- ls`, result{Err: "empty workspace, since its own has missed a command"})
 		},
 		"notices an edit that keeps size and time": func(w *world) {
 			w = w.inNewTree("echo 1 >a && touch -d 2020-01-01 a && sleep 2.1 && weir exec -- true")

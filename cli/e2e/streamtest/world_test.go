@@ -125,7 +125,7 @@ type result = weirtest.Result
 // delayNotice matches the notices that weir prints if a step is slow, as any step may be on a busy
 // machine.
 var delayNotice = regexp.MustCompile(`weir: (` + strings.Join([]string{
-	`the \w+ waits for your edits.*`, `job \d+ is waiting: .*`, `.*; trying (again|another)`,
+	`the \w+ waits for your edits.*`, `the command waits for .* to (start|end), since .*`, `job \d+ is waiting: .*`, `.*; trying (again|another)`,
 	`the cluster does not answer; .*(\n  .*)*\n.*`, `the cluster answers again`,
 }, "|") + `)\n`)
 

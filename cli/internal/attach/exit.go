@@ -45,6 +45,8 @@ func commandExitError(o *pb.Outcome) error {
 		return errors.New(ui.Clean(o.Message))
 	case !hasCode && o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.GetLackedGitObject(): // the command did run to its end
 		return errors.New(ui.Clean(o.Message))
+	case !hasCode && o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && strings.HasPrefix(o.Message, "the command "):
+		return errors.New(ui.Clean(o.Message))
 	case !hasCode:
 		return errors.New("the command " + describeEnd(o))
 	case plainExit.MatchString(o.Message) && !isCodeReplaced:

@@ -3,6 +3,7 @@
 package attach
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -14,28 +15,42 @@ import (
 )
 
 func TestSharingNeedsTheSameSettings(t *testing.T) {
-	for want, change := range map[string]func(command *Job, running *pb.JobSpec){
-		"":                        func(*Job, *pb.JobSpec) {},
-		"it has --fresh":          func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Workspace.Fresh = true },
-		"it has --pull":           func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Pull = true },
-		"that job has --no-write": func(_ *Job, running *pb.JobSpec) { running.Workspace.WriteBack = false },
-		"their limits differ":     func(_ *Job, running *pb.JobSpec) { running.Limits = &pb.Limits{Pids: 9} },
-		"their secrets":           func(j *Job, _ *pb.JobSpec) { j.Secrets = map[string][]byte{"key": nil} },
-		"without --allow-shell": func(j *Job, running *pb.JobSpec) {
-			j.Secrets, running.Sealed = map[string][]byte{"key": nil}, &pb.SealedSecrets{Ids: []string{"key"}}
-		},
+	secrets := map[string][]byte{"key": nil}
+	sealed := &pb.SealedSecrets{Ids: []string{"key"}}
+	limits := &pb.Limits{Pids: 9}
+	for _, c := range []struct {
+		why    string
+		isOwn  bool
+		change func(command *Job, running *pb.JobSpec)
+	}{
+		{"", false, func(*Job, *pb.JobSpec) {}},
+		{"it has --fresh", true, func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Workspace.Fresh = true }},
+		{"it has --pull", true, func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Pull = true }},
+		{"that job has --no-write", false, func(_ *Job, running *pb.JobSpec) { running.Workspace.WriteBack = false }},
+		{"their limits differ", false, func(_ *Job, running *pb.JobSpec) { running.Limits = limits }},
+		{"their limits differ", true, func(j *Job, running *pb.JobSpec) {
+			j.Request.Spec.Limits = limits
+			running.Workspace.WriteBack = false
+		}},
+		{"their secrets", true, func(j *Job, _ *pb.JobSpec) { j.Secrets = secrets }},
+		{"their secrets", false, func(_ *Job, running *pb.JobSpec) { running.Sealed = sealed }},
+		{"without --allow-shell", true, func(j *Job, running *pb.JobSpec) { j.Secrets, running.Sealed = secrets, sealed }},
+		{"up to date", false, func(_ *Job, running *pb.JobSpec) { running.Workspace.Rules = nil }},
 	} {
-		newSpec := func() *pb.JobSpec { return &pb.JobSpec{Workspace: &pb.Workspace{WriteBack: true}} }
+		newSpec := func() *pb.JobSpec {
+			return &pb.JobSpec{Streams: true, Workspace: &pb.Workspace{WriteBack: true, Rules: &pb.SharingRules{}}}
+		}
 		command, running := &Job{Request: &pb.SubmitRequest{Spec: newSpec()}}, newSpec()
-		change(command, running)
-		if got := command.whyNotShared(running); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("the reason is %q, want %q", got, want)
+		c.change(command, running)
+		got := cmp.Or(command.checkSettings(&pb.Job{Spec: running}), &refusal{})
+		if !strings.Contains(got.why, c.why) || (got.why == "") != (c.why == "") || got.isOwn != c.isOwn {
+			t.Errorf("the refusal is %+v, want %q and %v", got, c.why, c.isOwn)
 		}
 	}
 }
 
 func TestSharingGivesOneLineForARefusalAndNoneForSuccess(t *testing.T) {
-	s := &sharing{liveMark: liveMark{job: 7}}
+	s := &sharing{search: &search{}, join: liveMark{job: 7}}
 	if s.readNotice(jobkind.DescribeSharing(7)) || !s.isGranted {
 		t.Error("the worker's consent is shown, or not noted")
 	}

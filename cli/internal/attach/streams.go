@@ -308,7 +308,7 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 		}
 		return a.stopped.exit
 	case err != nil && !wasStopped:
-		if _, down := errors.AsType[*client.UnavailableError](err); down {
+		if _, down := errors.AsType[*client.UnavailableError](err); down || err == errNotJoined {
 			return err
 		}
 		return errors.New(ui.Clean(cmdenv.ErrorMessage(err))) // sanitized, because the error may quote the worker

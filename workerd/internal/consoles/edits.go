@@ -7,6 +7,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
@@ -33,7 +34,7 @@ func (j *Job) serveEdits(t *executor.Task) {
 	}{&inputReader{from: j.edits.endpoint}, toClient}
 	hooks := workspaces.EditHooks{NoteAnswer: j.requests.noteAnswer}
 	var prompts *promptWatcher
-	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts {
+	if !jobkind.IsPlain(t.Spec.Workspace) {
 		// do not watch a plain command's input, which is data and not command lines
 		prompts = newPromptWatcher(t.Console, func() { files.Workspace().AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
 		prompts.beginLines = files.Workspace().BeginLines

@@ -56,6 +56,9 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 	if t.Spec.Streams {
 		j.command = newProcess(h.awayLimit, t.Spec.Terminal != nil, cancel)
 		t.Console = j.command.newConsole(t.Spec.Terminal)
+		if t.Spec.GetWorkspace().GetRules() != nil {
+			t.Console.Workspace = j.command.reportWorkspace
+		}
 		if t.Spec.JoinsErrors {
 			t.Console.Stderr = nil
 		}
@@ -165,7 +168,7 @@ func (j *Job) runGuest(p *process, spec *pb.GuestProcess) *pb.Outcome {
 		},
 	}
 	offers := j.offers
-	if j.edits != nil && len(spec.ForwardedPorts) == 0 {
+	if j.edits != nil && j.spec.Workspace.FollowsEdits && len(spec.ForwardedPorts) == 0 {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		waiter := &editWaiter{guest: p, requests: j.requests, isShell: len(spec.Argv) == 0}

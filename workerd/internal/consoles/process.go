@@ -84,12 +84,20 @@ func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 }
 
 func (p *process) showNotice(line string) {
+	p.sendUnlessExited(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
+}
+
+func (p *process) reportWorkspace(report *pb.WorkspaceReport) {
+	report.Why = strings.ToValidUTF8(report.Why, "?")
+	p.sendUnlessExited(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Workspace{Workspace: report}})
+}
+
+func (p *process) sendUnlessExited(frame *pb.ConsoleFrame) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.hasExited {
-		return
+	if !p.hasExited {
+		p.endpoint.SendFrame(frame)
 	}
-	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
 }
 
 // reportSignal tells the client that the process has received its signal. The client must not close

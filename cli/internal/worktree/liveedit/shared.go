@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
@@ -27,6 +26,14 @@ func (f *Follower) takeMark(ctx context.Context, name string) error {
 		f.marks[name] = release
 	}
 	return err
+}
+
+// announceHook keeps the other followers from replacing the index of a hook.
+func (f *Follower) announceHook(ctx context.Context) error {
+	if !f.options.IsHook {
+		return nil
+	}
+	return f.takeMark(ctx, hookMark)
 }
 
 func (f *Follower) holdsMark(name string) bool { return f.marks[name] != nil }
@@ -53,10 +60,8 @@ func (f *Follower) Join(ctx context.Context) error {
 	if f.membership != joined {
 		return errors.New("weir has no record of the files there: end that job, or check the disk of your cache directory")
 	}
-	if os.Getenv("GIT_INDEX_FILE") != "" {
-		if err := f.takeMark(ctx, hookMark); err != nil {
-			return err
-		}
+	if err := f.announceHook(ctx); err != nil {
+		return err
 	}
 	err := f.deliverWithRetries(ctx, true)
 	for _, r := range f.refusals {

@@ -27,7 +27,7 @@ func TestSpareWorkspaceIsNewAfterDropSpare(t *testing.T) {
 	}
 	begin()
 	testenv.Must(t, w.DropSpare(t.Context()))
-	if next := beginAside(); next.Id == first.Id || next.Id == main.Id || next.Command != 1 {
+	if next := beginAside(); next.Id == first.Id || next.Id == main.Id || next.Command > 2 {
 		t.Errorf("after %v, the spare workspace is %v", first, next)
 	}
 	if next := begin(); next.Id != main.Id {

@@ -118,13 +118,6 @@ func (s *Store) HasCache(id string) bool {
 	return s.counts[id] > 0
 }
 
-// CountCopies returns how many copies a cache has, idle or in use.
-func (s *Store) CountCopies(id string) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.counts[id]
-}
-
 // newPath returns a path in the store's directory that was never used.
 func (s *Store) newPath(prefix string) (string, error) {
 	return filepath.Join(s.dir, prefix+rand.Text()), owndir.Make(s.dir, 0o700)

@@ -231,7 +231,8 @@ func (t *Tracker) listCommits(root *os.Root, disk *tree.Cursor, changesInGit git
 // was not uploaded. That is one of weir's own marker files, or an error log of Git LFS.
 func isMarkOfLackedObject(name string) bool {
 	base := path.Base(name)
-	return base == layers.MissedHistory || base == layers.LackedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
+	namesJob := strings.HasPrefix(base, layers.MissedBy) || strings.HasPrefix(base, layers.LackedBy)
+	return namesJob || base == layers.MissedHistory || base == layers.LackedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
 }
 
 func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {

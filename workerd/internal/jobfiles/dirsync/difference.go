@@ -14,6 +14,38 @@ import (
 // all is the result of FindChanges. returning holds the changes that are being written back now,
 // which are left out; it may be nil.
 func (t *Tracker) DescribeDifference(all, returning *Changes) string {
+	names := t.listDifferences(all, returning)
+	if len(names) == 0 {
+		return ""
+	}
+	return formatDifference(listFirstNames(names), t.adviseOnDifference(all, names[0]))
+}
+
+// FindDifferenceForHook names the sources that differ from the user's, unless a hook is their likeliest author.
+// If a shell or a --live command is the likeliest author of some, it names only those, and returns that command.
+func (t *Tracker) FindDifferenceForHook(all *Changes) (what string, shellOrLive *Command) {
+	findAuthor := func(name string) *Command {
+		if commands := t.authorsByName[name].commands; len(commands) > 0 {
+			return commands[0]
+		}
+		if !t.IsShared() {
+			return t.commands[0]
+		}
+		return &Command{IsPlain: true} // the author has left
+	}
+	names := slices.DeleteFunc(t.listDifferences(all, nil), func(name string) bool { return findAuthor(name).IsHook })
+	if len(names) == 0 {
+		return "", nil
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return !findAuthor(name).IsPlain }); i >= 0 {
+		shellOrLive = findAuthor(names[i])
+		names = slices.DeleteFunc(names, func(name string) bool { return findAuthor(name) != shellOrLive })
+	}
+	return listFirstNames(names), shellOrLive
+}
+
+// listDifferences returns the sorted names for DescribeDifference.
+func (t *Tracker) listDifferences(all, returning *Changes) []string {
 	names := slices.Clone(all.Deleted)
 	for _, e := range all.Written {
 		names = append(names, e.Name)
@@ -33,11 +65,8 @@ func (t *Tracker) DescribeDifference(all, returning *Changes) string {
 			names = append(names, all.files[i].Name)
 		}
 	}
-	if len(names) == 0 {
-		return ""
-	}
 	slices.SortFunc(names, tree.CompareNames)
-	return formatDifference(listFirstNames(names), t.adviseOnDifference(all, names[0]))
+	return names
 }
 
 // isExtraLink reports whether a changed name is a link that the user's tree has declined, and that hides no

@@ -81,7 +81,7 @@ func TestChangeDuringAStashComesBackOnlyAfterATouch(t *testing.T) {
 	f.runHere("echo 2 >a")
 	f.beginCommand()
 	shell := &Command{}
-	f.AddCommand(shell, 1)
+	f.AddCommand(shell, f.request)
 	f.runThere("git stash -q; echo 2 >b")
 	f.scanChanges()
 	f.runThere("git stash pop -q")
@@ -95,14 +95,14 @@ func TestSharedChangeComesBackWithTheLatestBusyCommand(t *testing.T) {
 	f.beginCommand()
 	test, formatter, server := &Command{}, &Command{}, &Command{IsLive: true}
 	for _, c := range []*Command{test, formatter, server} {
-		f.AddCommand(c, 1)
+		f.AddCommand(c, f.request)
 	}
 	f.runThere("echo 2 >a")
 	all := f.scanChanges()
 	f.expectWritten(f.SelectOwn(all, test))
 	f.expectWritten(f.SelectOwn(all, server))
-	f.expectWritten(f.WithholdChanges(all, server))
+	f.expectWritten(f.WithholdChanges(all, server, false))
 	f.expectWritten(f.SelectOwn(all, formatter), "a")
-	f.expectWritten(f.WithholdChanges(all, test), "a")
+	f.expectWritten(f.WithholdChanges(all, test, false), "a")
 	f.expectWritten(f.SelectOwn(all, formatter))
 }

@@ -27,9 +27,12 @@ type State struct {
 	Ended      int64  `json:"ended"` // when it ended, by the file system's clock; no file is newer
 	HasChanges bool   `json:"has_changes"`
 
-	// The next two fields describe the commands that shared the directory with the last command.
-	LatestCommand      uint64 `json:"latest_command,omitempty"`
-	HasWithheldChanges bool   `json:"has_withheld_changes,omitempty"`
+	// HasWithheldChanges is about the commands that shared the directory with the last command.
+	HasWithheldChanges bool `json:"has_withheld_changes,omitempty"`
+	// Commands are the numbers of the latest commands that the directory has not missed; see commands.go.
+	Commands []uint64 `json:"commands,omitempty"`
+	// LatestCommand is only in the records of releases up to 0.13.0; see upgradeRecord.
+	LatestCommand uint64 `json:"latest_command,omitempty"`
 
 	IsIndexStale bool `json:"index_stale"` // git's index must be written again
 	// Overrides are the files of the upload for which the directory instead keeps a change that the
@@ -50,8 +53,7 @@ type State struct {
 
 	// The remaining fields are set only for a workspace in a container.
 	ImageDigest string   `json:"image_digest"`
-	PulledBy    uint64   `json:"pulled_by,omitempty"` // the lease of the last command with --pull
-	Mounts      []string `json:"mounts"`              // the directories outside the checkout that are kept
+	Mounts      []string `json:"mounts"` // the directories outside the checkout that are kept
 }
 
 // recordVersion is 0 in the records of 0.4.0, see upgradeRecord.

@@ -2,11 +2,9 @@ package dirsync
 
 import (
 	"os"
-	"path"
 	"slices"
 
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -14,16 +12,21 @@ import (
 // file. So the worker scans whenever a command becomes busy or idle, and each new change is attributed
 // to all commands that were busy since the previous scan. The change is written back with the
 // command that became busy last. Commands with --live rank after all others, since they are always
-// busy.
+// busy. But a plain command waits for no other plain one: whichever ends first takes the change along.
 
 // Command is one of the commands in a directory.
 type Command struct {
-	IsIdle bool // the command is a shell at its prompt, or has ended
-	IsLive bool // the command has --live, and is not a shell
+	Job     uint64
+	IsIdle  bool // the command is a shell at its prompt, or has ended
+	IsLive  bool // the command has --live, and is not a shell
+	IsPlain bool // it is neither that, nor a shell
+	IsHook  bool // a git hook runs it
 
 	busyOrder        int  // higher for a command that has become busy later
-	hasLackedObject  bool // git needed something that was not uploaded
-	hasLackedHistory bool // a scan has found layers.LackedHistory, and removed it
+	hasLackedObject  bool // git needed something that was not uploaded, while the command was busy
+	hasAskedForIt    bool // that may have been the command's own git
+	hasLackedHistory bool // likewise, and the object is one for layers.LackedHistory
+	sawOthersGit     bool // HEAD or the stash had moved while this command and another were busy
 }
 
 // changeAuthors says which commands may have made the change of one name.
@@ -43,11 +46,23 @@ func (change changeAuthors) staysOnWorker() bool { return change.isWithheld || c
 
 // AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
 // command does not count as an author of their changes.
-func (t *Tracker) AddCommand(c *Command, number uint64) {
+func (t *Tracker) AddCommand(c *Command, request *pb.Workspace) {
 	t.commands = append(t.commands, c)
-	t.LatestCommand = max(t.LatestCommand, number)
+	t.noteRequest(request)
 	t.MarkBusy(c)
 }
+
+// BeginSharing is called before a command joins, with the result of FindChanges. Until then, a
+// plain command is tracked like one that nobody can join.
+func (t *Tracker) BeginSharing(root *os.Root, all *Changes) {
+	if !t.IsShared() {
+		t.beginFollowing(root, all.files)
+		t.attributeChanges(root, all)
+	}
+}
+
+// IsShared reports whether the directory gets edits, and so may have several commands.
+func (t *Tracker) IsShared() bool { return t.authorsByName != nil }
 
 // MarkBusy notes that a command begins, or a shell runs a line.
 func (t *Tracker) MarkBusy(c *Command) {
@@ -75,7 +90,7 @@ func (t *Tracker) listPossibleAuthors() []*Command {
 // attributeChanges gives the changes that are new in a scan to the commands that may have made them.
 // Older changes keep their authors.
 func (t *Tracker) attributeChanges(root *os.Root, all *Changes) {
-	if t.authorsByName == nil {
+	if !t.IsShared() {
 		return
 	}
 	authors := t.listPossibleAuthors()
@@ -87,7 +102,9 @@ func (t *Tracker) attributeChanges(root *os.Root, all *Changes) {
 		}
 		next, isKnown := t.authorsByName[name]
 		if !isKnown || next.version != now {
-			next = changeAuthors{version: now, commands: authors}
+			// A plain command that has just ended still takes along a file that it may have changed.
+			leaving := deleteFromCopy(next.commands, func(c *Command) bool { return !c.IsPlain || slices.Contains(authors, c) })
+			next = changeAuthors{version: now, commands: slices.Concat(leaving, authors)}
 		}
 		next.mayBeByGit = next.mayBeByGit || mayBeByGit
 		authorsByName[name] = next
@@ -95,17 +112,11 @@ func (t *Tracker) attributeChanges(root *os.Root, all *Changes) {
 	t.authorsByName = authorsByName
 	t.hadOtherHead = all.hasOtherHead
 	t.hasOutdatedStash = t.hasOutdatedStash && all.HasMovedHead
-	for _, mark := range all.lackedObjectMarks {
-		_ = root.Remove(mark) // if the mark stays, later commands are warned too
-		for _, c := range authors {
-			c.hasLackedObject = true
-			c.hasLackedHistory = c.hasLackedHistory || path.Base(mark) == layers.LackedHistory
-		}
+	for _, c := range authors {
+		c.sawOthersGit = c.sawOthersGit || (mayBeByGit && len(authors) > 1)
 	}
+	t.attributeLacks(root, all.lackedObjectMarks, authors)
 }
-
-// HasLackedHistory reports whether a scan has found layers.LackedHistory while the command was busy.
-func (c *Command) HasLackedHistory() bool { return c.hasLackedHistory }
 
 // ListGitDirs returns the .git of the uploaded repository, and those of its submodules.
 func (t *Tracker) ListGitDirs() (dirs []string) {
@@ -125,15 +136,26 @@ func (t *Tracker) SelectOwn(all *Changes, c *Command) *Changes {
 		mayLeaveWorker := !change.isWithheld && (!change.mayBeByGit || all.HasMovedHead)
 		return mayBeAuthor && mayLeaveWorker && !change.hasLikelierThan(c)
 	})
-	own.HasLackedObject = c.hasLackedObject
-	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
+	own.HasLackedObject = c.hasAskedForIt
+	own.HasMissedHistory = c.hasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
 	return own
 }
 
 // hasLikelierThan reports whether a command that is still busy ranks before c as the author of the change.
+// For a plain c, other plain commands do not count.
 func (change changeAuthors) hasLikelierThan(c *Command) bool {
 	likelier := change.commands[:max(0, slices.Index(change.commands, c))]
-	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
+	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle && !(other.IsPlain && c.IsPlain) })
+}
+
+// SelectLost returns the changes that a command may have made, and that stay on the worker because of another command.
+func (t *Tracker) SelectLost(all *Changes, c *Command) *Changes {
+	mayBeDamaged := !c.hasAskedForIt && t.SelectOwn(all, c).HasMissedHistory
+	return all.selectNames(func(name string) bool {
+		change := t.authorsByName[name]
+		isLost := change.isWithheld || (change.mayBeByGit && c.sawOthersGit) || mayBeDamaged
+		return isLost && slices.Contains(change.commands, c)
+	})
 }
 
 // SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out.
@@ -154,11 +176,12 @@ func (t *Tracker) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, b
 // WithholdChanges marks all changes that a stopped command may have made, so that no other command
 // writes them back, and returns them. For a --live command it skips the changes that have a
 // likelier author: stopping a development server must not discard the work of a formatter that runs
-// beside it.
-func (t *Tracker) WithholdChanges(all *Changes, c *Command) *Changes {
+// beside it. If the command isComplete, nothing is half written, so it skips all changes that a plain command may have made.
+func (t *Tracker) WithholdChanges(all *Changes, c *Command, isComplete bool) *Changes {
+	isOtherPlain := func(other *Command) bool { return other != c && other.IsPlain }
 	isNew := map[string]bool{}
 	for name, change := range t.authorsByName {
-		hasOtherAuthor := c.IsLive && change.hasLikelierThan(c)
+		hasOtherAuthor := (c.IsLive && change.hasLikelierThan(c)) || (isComplete && slices.ContainsFunc(change.commands, isOtherPlain))
 		if slices.Contains(change.commands, c) && !change.isWithheld && !hasOtherAuthor {
 			change.isWithheld = true
 			t.authorsByName[name] = change

@@ -33,13 +33,19 @@ type Tracker struct {
 
 	gitAside []*gitDifference // the commands' index and refs, while the directory has the user's
 
-	commands      []*Command               // the running commands that follow edits
+	commands      []*Command               // the running commands that take edits
 	busyCount     int                      // the highest Command.busyOrder so far
 	authorsByName map[string]changeAuthors // who may have changed each name; nil: the job follows no edits
 }
 
 // StartedAt returns the file system's time after BeginJob. No file that the job writes is older.
 func (t *Tracker) StartedAt() int64 { return t.startedAt }
+
+// beginFollowing prepares for edits, and for other commands. files are the directory's sources.
+func (t *Tracker) beginFollowing(root *os.Root, files []tree.File) {
+	t.authorsByName = map[string]changeAuthors{}
+	t.lastRules = t.openView(readFromDisk(root)).freezeRules(files)
+}
 
 // recordStart notes how the files of a kept directory are, so that EndJob can find the job's changes.
 func (t *Tracker) recordStart(ctx context.Context, root *os.Root, clockDir string, isReowned bool) error {
@@ -50,8 +56,7 @@ func (t *Tracker) recordStart(ctx context.Context, root *os.Root, clockDir strin
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	if t.request.FollowsEdits {
-		t.authorsByName = map[string]changeAuthors{}
-		t.lastRules = t.openView(readFromDisk(root)).freezeRules(t.files)
+		t.beginFollowing(root, t.files)
 	}
 	for _, prefix := range listRepositories(t.files) {
 		// record these files as empty unless they were sent, since the job may create them

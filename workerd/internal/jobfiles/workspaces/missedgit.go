@@ -18,7 +18,7 @@ import (
 // layers.LackedHistory, and the command does not succeed.
 
 // CheckHistory reports whether git has lacked history that the client could have sent. The caller then fails the
-// job, so no warning follows. In a shared workspace, a lack counts for every command that was busy at the time.
+// job, so no warning follows.
 func (a *Attempt) CheckHistory(t jobtree.Tree) (hasLacked bool) {
 	if a == nil {
 		return false
@@ -27,7 +27,10 @@ func (a *Attempt) CheckHistory(t jobtree.Tree) (hasLacked bool) {
 	case s != nil:
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		hasLacked = s.command.HasLackedHistory() || hasLackMark(t, s.tracker.ListGitDirs())
+		if root, err := t.OpenCheckout(); err == nil { // otherwise the scan after the job fails
+			defer root.Close()
+			hasLacked = s.tracker.HasLackedHistory(root, s.command)
+		}
 	case a.tracker != nil:
 		hasLacked = hasLackMark(t, a.tracker.ListGitDirs())
 	default:

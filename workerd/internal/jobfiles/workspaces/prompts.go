@@ -103,7 +103,7 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 		return
 	}
 	if !s.wantsUsersGit {
-		s.reclaimGit() // a command that joined may have set the shell's index and refs aside
+		s.reclaimGit(s.job) // a command that joined may have set the shell's index and refs aside
 	}
 	isAtPrompt = isAtPrompt || s.command.IsIdle
 
@@ -187,7 +187,7 @@ func (a *Attempt) CompareForGuest() string {
 	s.hasGuests = true
 	s.isUnchanged = false
 	if !s.wantsUsersGit {
-		s.reclaimGit()
+		s.reclaimGit(s.job)
 	}
 	all, err := s.findChanges()
 	if err != nil {

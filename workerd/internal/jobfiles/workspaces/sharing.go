@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -14,67 +13,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
 // Commands that run in the same workspace share its editGate. The last command to end scans and
 // keeps the workspace, as a single command does. The other commands' changes are sent back in the
 // same way as a shell's changes at its prompt.
-
-// CheckJoining is called on the first attempt in a workspace before a job with spec joins it. Its
-// scan attributes the changes so far to the commands that were busy. It returns why the job must
-// not join, or else warnings for the job's user.
-func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []string) {
-	g := a.edits.Load().editGate
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.dir == "" { // the last command has ended, which the caller finds out
-		return "", nil
-	}
-	if spec.Prepare != "" && !g.tracker.IsPrepared(spec.Prepare) {
-		// prepare cannot run now, since the user's latest edits have not arrived yet
-		return "its prepare has not run there", nil
-	}
-	all, err := g.findChanges()
-	switch {
-	case err != nil:
-		return fmt.Sprintf("the worker cannot read that: %v", err), nil
-	case all.HasMovedHead:
-		return "HEAD or the stash has moved there", nil
-	}
-	if warning := g.tracker.DescribeDifference(all, nil); warning != "" {
-		warnings = append(warnings, warning)
-	}
-	return "", warnings
-}
-
-// JoinWorkspace takes the place of OpenWorkspace and FinishSource for a command that runs in the workspace of another.
-// The caller ensures that the last command there has not begun to end, and must call CloseWorkspace, also after
-// an error. An error means that the command must not start.
-func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io.Writer) error {
-	g := first.edits.Load().editGate
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	w := g.workspace
-	w.request = a.grant.Spec.Workspace
-	w.Notice = notice
-	w.imageDigest = g.update.ImageDigest
-	if now, err := filetimes.Now(g.dir); err == nil { // otherwise the first command's start stands in
-		w.startedAt = now
-	}
-	a.workspace = &w
-	a.update = g.update
-	a.tracker = g.tracker
-	if len(g.sessions) == 0 { // the other commands have just left
-		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
-	}
-	a.addSession(g)
-	warning, err := a.edits.Load().prepareGit()
-	if warning != "" {
-		w.tellUser(log, "%s", warning)
-	}
-	return err
-}
 
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
 // not sent back with its own.
@@ -117,13 +60,50 @@ func (s *editSession) scanBeforeLeaving() (*dirsync.Changes, error) {
 }
 
 // withholdFromOthers keeps the changes of a command that has ended from being sent back with other
-// commands' changes. It returns the withheld changes.
-func (s *editSession) withholdFromOthers() *dirsync.Changes {
+// commands' changes. It returns the withheld changes. isComplete is as for dirsync.Tracker.WithholdChanges.
+func (s *editSession) withholdFromOthers(isComplete bool) *dirsync.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	withheld := s.tracker.WithholdChanges(s.lastScan, s.command)
+	withheld := s.tracker.WithholdChanges(s.lastScan, s.command, isComplete)
 	withheld.Commits = nil
 	return withheld
+}
+
+// findLostChanges returns the changes that a command which has ended may have made, and that stay on
+// the worker because of another command.
+func (a *Attempt) findLostChanges() *dirsync.Changes {
+	s := a.edits.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return a.tracker.SelectLost(s.lastScan, s.command)
+}
+
+// checkSuccess returns a *jobfault.Failure if a command has exited with 0, but another command has spoilt its result.
+// lost is the result of findLostChanges.
+func (a *Attempt) checkSuccess(lost *dirsync.Changes) error {
+	s := a.edits.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.lostGitTo != 0:
+		return jobfault.Failed("the command exited with 0, but the shell of job %d has taken its own index or refs back meanwhile, "+
+			"so the hook may have checked other files than yours: end job %[1]d or leave it at its prompt, then try again", s.lostGitTo)
+	case s.command.IsPlain && lost.HasFiles():
+		return jobfault.Failed("the command exited with 0, but the changes to %s do not come back, since another command in the workspace "+
+			"was stopped or has used git, and may have made them: run this command again", describeChanges(lost))
+	}
+	return nil
+}
+
+// hasBeenJoined reports whether the attempt's workspace has had several commands.
+func (a *Attempt) hasBeenJoined() bool {
+	s := a.edits.Load()
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasBeenJoined
 }
 
 func (s *editSession) hasNews(changes *dirsync.Changes) bool {
@@ -148,7 +128,7 @@ func (a *Attempt) returnChanges(ctx context.Context, changes *dirsync.Changes, e
 	if err == nil {
 		return nil
 	}
-	changes = s.withholdFromOthers()
+	s.withholdFromOthers(true)
 	return jobfault.Failed("the changes to %s did not come back: %v%s", describeChanges(changes), err, a.withholdChanges(changes, end))
 }
 

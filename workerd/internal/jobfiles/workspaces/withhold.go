@@ -32,7 +32,7 @@ func (a *Attempt) withholdChanges(changes *dirsync.Changes, end WorkspaceEnd) st
 func (a *Attempt) withholdCommits(changes *dirsync.Changes, end WorkspaceEnd, log io.Writer) {
 	w := a.workspace
 	spec := a.grant.Spec
-	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
+	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits() || a.hasBeenJoined()
 	if len(changes.Commits) == 0 || !isByHand || !w.request.WriteBack {
 		changes.Commits = nil
 		return

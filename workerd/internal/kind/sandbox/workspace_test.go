@@ -56,7 +56,7 @@ func TestWorkspaceKeepsItsImageUntilPullOrFresh(t *testing.T) {
 	run("", "a: a1 a1", "for this workspace")
 	run("--pull", "b: b3 b3", "starts with an empty workspace, since the image has changed")
 	runBesideAnother("--pull", "b: b5 b5")
-	run("--pull", "b: b3 b3")
+	run("--pull", "b: b5 b5")
 	publish("c")
 	runBesideAnother("--pull", "c: c8 c8")
 	run("", "c: c8 c8")
