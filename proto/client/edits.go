@@ -31,7 +31,7 @@ func (p *remoteProcess) prepareEdits(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if err := edits.stayAttached(ctx); err != nil {
+		if err := edits.stayAttached(context.WithValue(ctx, isSecondStream{}, true)); err != nil {
 			p.fail(err)
 		}
 	})
