@@ -158,10 +158,10 @@ func (t *Tracker) SelectLost(all *Changes, c *Command) *Changes {
 	})
 }
 
-// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out.
+// SelectUncertain returns the changes that a command may have made, but that SelectOwn leaves out.
 // The changes in waiting are written back with another command. Those in withheld may be from a
 // stopped command, and those in byGit from a checkout or a stash.
-func (t *Tracker) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
+func (t *Tracker) SelectUncertain(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
 	possible := all.selectNames(func(name string) bool { return slices.Contains(t.authorsByName[name].commands, c) })
 	waiting = possible.selectNames(func(name string) bool {
 		return !t.authorsByName[name].staysOnWorker() && t.authorsByName[name].hasLikelierThan(c)

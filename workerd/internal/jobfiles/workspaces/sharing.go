@@ -22,7 +22,7 @@ import (
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
 // not sent back with its own.
 func describeDoubts(t *dirsync.Tracker, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
-	waiting, withheld, byGit := t.SelectDoubtful(all, c)
+	waiting, withheld, byGit := t.SelectUncertain(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them",
 			describeChanges(waiting)))
