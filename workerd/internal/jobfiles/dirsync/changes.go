@@ -72,7 +72,7 @@ func (c *Changes) IsEmpty() bool {
 func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	// The client of a shell fetches changes at each prompt. If it has not said whether it wrote the last ones
 	// back, make them count as changed again.
-	t.doubtOffered()
+	t.markOfferedUncertain()
 
 	// Scan the sources. view decides what is a source, with git's settings as the user sent them, since the job
 	// may have changed those on disk.

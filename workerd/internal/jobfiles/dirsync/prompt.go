@@ -149,10 +149,10 @@ func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
 	return f
 }
 
-// doubtOffered handles a job that ends before the client has answered an offer: the changes that the client has
+// markOfferedUncertain handles a job that ends before the client has answered an offer: the changes that the client has
 // fetched at a prompt. The user's tree may have either version of the offered files. So the record gets a digest
 // that matches no file, which makes each of them be written back once more.
-func (t *Tracker) doubtOffered() {
+func (t *Tracker) markOfferedUncertain() {
 	if t.offered == nil {
 		return
 	}

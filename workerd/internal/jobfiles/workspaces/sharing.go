@@ -19,9 +19,9 @@ import (
 // keeps the workspace, as a single command does. The other commands' changes are sent back in the
 // same way as a shell's changes at its prompt.
 
-// describeDoubts returns notes for a command about the changes that it may have made, but that are
+// describeUncertain returns notes for a command about the changes that it may have made, but that are
 // not sent back with its own.
-func describeDoubts(t *dirsync.Tracker, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
+func describeUncertain(t *dirsync.Tracker, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
 	waiting, withheld, byGit := t.SelectUncertain(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them",
@@ -55,7 +55,7 @@ func (s *editSession) scanBeforeLeaving() (*dirsync.Changes, error) {
 	}
 	changes := s.tracker.SelectOwn(all, s.command)
 	changes.Commits = nil // the last command stores them
-	changes.Notes = append(s.selectNewNotes(changes.Notes), describeDoubts(s.tracker, all, s.command)...)
+	changes.Notes = append(s.selectNewNotes(changes.Notes), describeUncertain(s.tracker, all, s.command)...)
 	return changes, nil
 }
 
