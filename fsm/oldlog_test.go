@@ -26,7 +26,7 @@ func TestOldLogs(t *testing.T) {
 	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7",
 		"level-8", "level-8-restore", "level-9", "level-10", "level-11", "level-12", "level-13", "level-14", "level-15", "level-16", "level-17",
 		"level-18", "level-18-released", "level-19", "level-20", "level-20-artifacts", "level-21",
-		"level-21-evictions", "level-22"} {
+		"level-21-evictions", "level-22", "level-23"} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".log.gz")
 			if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) && *update {

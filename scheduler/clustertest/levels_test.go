@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -68,5 +69,39 @@ func TestBaseLevelWaitsForMajority(t *testing.T) {
 	upgraded.Start()
 	if level := c.Leader().Server.Store().AgreedLevel(); level != fsm.BaseLevel {
 		t.Errorf("the leader serves at level %d", level)
+	}
+}
+
+func TestJobOfNewLevelWaitsForEveryMember(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newCluster(t, Options{Nodes: 3})
+	older := c.Nodes[2]
+	older.Level = fsm.BaseLevel
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.Admin = c.initAdmin()
+	c.NewPool("p", nil)
+	ci := c.Client(c.NewClient("ci"))
+	older.Stop()
+	submit := func() error {
+		spec := Job("ok")
+		spec.Upload = strings.Repeat("0", 64)
+		spec.Layers = &pb.UploadLayers{Files: []string{spec.Upload}, Tree: strings.Repeat("0", 64)}
+		spec.Workspace = &pb.Workspace{Id: strings.Repeat("0", 32), Rules: &pb.SharingRules{}}
+		_, err := ci.Submit(c.Context(), &pb.SubmitRequest{Pool: "p", Spec: spec})
+		return err
+	}
+	const refusal = "uses one workspace for all commands of a tree, and this needs feature level 23"
+	if err := submit(); !client.Refused(err) || !strings.Contains(client.Message(err), refusal) {
+		t.Errorf("while a member is down: %v", err)
+	}
+
+	older.Level = 0
+	older.Start()
+	c.awaitLevel(fsm.SharingRulesLevel)
+	if err := submit(); !strings.Contains(client.Message(err), strings.Repeat("0", 64)) {
+		t.Errorf("with all members, the job should lack only its upload: %v", err)
 	}
 }

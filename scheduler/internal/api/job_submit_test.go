@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -17,12 +18,15 @@ import (
 func TestSubmitNamesTheLevelOfItsSpec(t *testing.T) {
 	s := newJobService(&common{Config{Store: statetest.Start(t, nil), Leader: &leader.Leader{}}})
 	spec := validSpec()
-	spec.CiRun = &pb.CIRun{}
+	spec.Git = nil
+	spec.Upload = strings.Repeat("0", 64)
+	spec.Layers = &pb.UploadLayers{Files: []string{spec.Upload}, Tree: strings.Repeat("0", 64)}
+	spec.Workspace = &pb.Workspace{Id: strings.Repeat("0", 32), Rules: &pb.SharingRules{}}
 	req := &pb.SubmitRequest{Pool: "p", Spec: spec, Key: client.NewRequestKey(time.Now())}
 	sub, err := s.prepareSubmission(auth.Identity{Kind: auth.Submit, Client: "ci"}, req)
 	testenv.Must(t, err)
-	if sub.command.MinLevel != fsm.CIRunLevel {
-		t.Errorf("the command names level %d, want %d", sub.command.MinLevel, fsm.CIRunLevel)
+	if sub.command.MinLevel != fsm.SharingRulesLevel {
+		t.Errorf("the command names level %d, want %d", sub.command.MinLevel, fsm.SharingRulesLevel)
 	}
 }
 
