@@ -76,6 +76,11 @@ func Returned(why string) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}
 }
 
+// Withdrawn is the outcome of a job that the worker ends before starting it, because its client has to submit another.
+func Withdrawn(why string) *pb.Outcome {
+	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: why}
+}
+
 // Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. That is gracePeriod if
 // the job was cancelled or reached its time limit, and 0 for any other cause.
 func Grace(cause error, gracePeriod time.Duration) time.Duration {
