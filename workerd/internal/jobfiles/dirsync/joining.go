@@ -42,6 +42,6 @@ func (t *Tracker) IsPrepareDue(text string, all *Changes, edits []tree.File) boo
 		return true
 	}
 	inputs := *t.PrepareInputs[dir]
-	inputs.noteChange(dir, tree.Patch(all.files, edits))
+	inputs.noteChangeAtStart(dir, tree.Patch(all.files, edits))
 	return len(inputs.Changed) > 0
 }

@@ -102,8 +102,15 @@ func (t *Tracker) EndPrepare(root *os.Root, text string, hasSucceeded bool, isSe
 
 // noteChangedInputs finds the scripts for whose inputs files has another version.
 func (r *Record) noteChangedInputs(files []tree.File) {
+	for _, inputs := range r.PrepareInputs {
+		inputs.noteChange(files)
+	}
+}
+
+// noteChangedInputsAtStart is noteChangedInputs for the files with which a command starts.
+func (r *Record) noteChangedInputsAtStart(files []tree.File) {
 	for dir, inputs := range r.PrepareInputs {
-		inputs.noteChange(dir, files)
+		inputs.noteChangeAtStart(dir, files)
 	}
 }
 

@@ -79,6 +79,19 @@ func TestPrepareRunsAgainForOtherNeighbours(t *testing.T) {
 	}
 }
 
+func TestPrepareIgnoresNeighboursThatAreGoneAgain(t *testing.T) {
+	f := newPreparingFixture(t, "echo 1 | tee lock >other", "cat lock >deps")
+	f.beginPrepared(true)
+	f.runThere("touch scratch; rm other") // This is not written back.
+	f.endCommand()
+	f.checkPrepare("true", false)
+
+	f.beginPrepared(true)
+	f.saveFile("draft", "1\n")
+	f.endCommand()
+	f.checkPrepare("rm draft", false)
+}
+
 func TestPrepareKeepsTheReadsOfEarlierRuns(t *testing.T) {
 	f := newPreparingFixture(t, "echo 1 | tee a b >c", "cat a; test -e deps || cat b >deps")
 	f.beginPrepared(false)
@@ -161,7 +174,7 @@ func TestPrepareInputsWithoutAccessTimesAreItsDirectory(t *testing.T) {
 		edited := slices.Clone(files)
 		edited[i].Digest[0]++
 		trial := inputs
-		trial.noteChange(".", edited)
+		trial.noteChange(edited)
 		if got := len(trial.Changed) > 0; got != (f.Name == "lock") {
 			t.Errorf("a change of %s counts: %v", f.Name, got)
 		}
