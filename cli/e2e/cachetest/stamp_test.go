@@ -48,11 +48,12 @@ add_executable(app version.h src/a.c src/b.c src/main.c)
 target_include_directories(app PRIVATE ${CMAKE_BINARY_DIR})
 `
 
-// configuringCMakeLists asks git only while CMake configures.
-const configuringCMakeLists = `cmake_minimum_required(VERSION 3.13)
+// configuringCMakeLists asks git only while CMake configures, and writes version.h only if it would change.
+const configuringCMakeLists = `cmake_minimum_required(VERSION 3.18)
 set(CMAKE_C_COMPILER_FORCED ON)
 project(app C)
-execute_process(COMMAND sh ${CMAKE_SOURCE_DIR}/version.sh ${CMAKE_BINARY_DIR}/version.h)
+execute_process(COMMAND git rev-parse --short=12 HEAD OUTPUT_VARIABLE COMMIT OUTPUT_STRIP_TRAILING_WHITESPACE)
+file(CONFIGURE OUTPUT version.h CONTENT "#define COMMIT \"@COMMIT@\"")
 add_executable(app src/a.c src/b.c src/main.c)
 target_include_directories(app PRIVATE ${CMAKE_BINARY_DIR})
 `
@@ -120,6 +121,7 @@ func (p stampedProject) checkCommits(c *cluster) {
 	first := commit("notes", "first")
 	second := commit(p.edited, all[p.edited]+"// an edit\n")
 	third := commit("notes", "changed")
+	build("--repo", c.gitURL, "--commit", first)
 	build("--repo", c.gitURL, "--commit", first)
 	if got := build("--repo", c.gitURL, "--commit", second); !slices.Equal(got, p.compiled) {
 		c.t.Errorf("an edit has compiled %s, want %s", strings.Join(got, " "), strings.Join(p.compiled, " "))

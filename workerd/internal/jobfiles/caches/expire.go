@@ -17,6 +17,9 @@ func expireOutputs(root *os.Root, cache string, written, outputs []string) error
 	isExpired := map[string]bool{}
 	for _, name := range slices.Concat(outputs, listCMakeBuildFiles(root, outputs)) {
 		isExpired[name] = true
+		if info, err := root.Lstat(name); err == nil && info.ModTime().Equal(emptyCacheTime) {
+			continue // A new ctime would count as a change of the cache.
+		}
 		if err := root.Chtimes(name, emptyCacheTime, emptyCacheTime); err != nil {
 			return err
 		}

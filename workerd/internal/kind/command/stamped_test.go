@@ -35,6 +35,14 @@ func TestOutputWithTheCommitIsMadeAgain(t *testing.T) {
 				Want(files.Succeeded, "", `commit count as out of date: "stamp"`, "built [b.src ] into", "stamp is "+second[:7])
 		})
 	}
+	t.Run("written only if it changes", func(t *testing.T) {
+		const configure = `touch -a $out/CMakeCache.txt; [ $out/Makefile -nt a.src ] || {
+			touch $out/Makefile; grep -qs $SHA $out/stamp || echo $SHA >$out/stamp; }; echo stamp is $(cat $out/stamp)`
+		f, w := newCacheFixture(t)
+		for _, commit := range []string{first, first, first, second} {
+			w.Run(atCommit(f.build("1", configure, "build"), commit)).Want(files.Succeeded, "", "stamp is "+commit)
+		}
+	})
 	t.Run("not in the home", func(t *testing.T) {
 		f, w := newCacheFixture(t)
 		w.Run(atCommit(f.build("1", makeStamp("echo $SHA"), "~/build"), first))
