@@ -1,6 +1,8 @@
 package bundle
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -58,6 +60,20 @@ func (s *Selection) AddFile(name string, content []byte) {
 	s.Entries = slices.Insert(s.Entries, i, Entry{Name: name, Type: File, Mode: 0o644, Size: int64(len(content))})
 	s.added[name] = content
 	s.Bytes += int64(len(content))
+}
+
+// Fingerprint is a digest of the names, types, sizes, modes and link targets. It leaves out times,
+// because Go's build cache and others touch the files that they only read, and would seem changed
+// after every build. So it misses a file that was rewritten at the same size.
+func (s *Selection) Fingerprint() string {
+	sum := sha256.New()
+	var record []byte
+	for _, e := range s.Entries {
+		e.ModTime = time.Time{}
+		record = appendIndexEntry(record[:0], &e)
+		sum.Write(record)
+	}
+	return hex.EncodeToString(sum.Sum(nil))
 }
 
 // DeadLinks returns the symbolic links that do not lead to anything in the selection.

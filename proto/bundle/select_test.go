@@ -70,3 +70,19 @@ func TestSelectionNamesTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestFingerprintIgnoresOnlyTimes(t *testing.T) {
+	root := makeTree(t, "echo 1 > f; ln -s f l")
+	fingerprint := func() string {
+		s, err := All(root, Limits{})
+		check(t, err)
+		return s.Fingerprint()
+	}
+	for _, change := range []string{"touch -t 200101010101 f", "echo 2 >> f", "chmod +x f", "mv f g", "ln -sf g l", "mkdir d"} {
+		before := fingerprint()
+		runShell(t, root.Name(), change)
+		if same := fingerprint() == before; same != strings.HasPrefix(change, "touch") {
+			t.Errorf("%s: the fingerprint stayed the same: %v", change, same)
+		}
+	}
+}
