@@ -120,6 +120,7 @@ func (t *Tracker) ApplyEdit(
 		hasNewRules = hasNewRules || isIgnoreFile(name)
 		if !edit.IsGit {
 			e.editedAt[name] = editTime{saved: edit.SavedAt, arrived: now}
+			e.noteLateEdit(name)
 		}
 	}
 	if hasNewRules { // Scan now, so that the new ignore rules apply to what the job writes from here on.

@@ -3,6 +3,7 @@
 package dirsync
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -105,4 +106,21 @@ func TestSharedChangeComesBackWithTheLatestBusyCommand(t *testing.T) {
 	f.expectWritten(f.SelectOwn(all, formatter), "a")
 	f.expectWritten(f.WithholdChanges(all, test, false), "a")
 	f.expectWritten(f.SelectOwn(all, formatter))
+}
+
+func TestEditBesideAPlainCommandIsNewerThanItsOutputs(t *testing.T) {
+	f := newPreparingFixture(t, "echo 1 | tee other >source", "true")
+	for _, isBeside := range []bool{true, false} {
+		f.beginCommand()
+		f.AddCommand(&Command{Job: 1, IsPlain: isBeside}, f.request)
+		f.BeginSharing(f.root, f.scanChanges())
+		f.AddCommand(&Command{Job: 2, IsPlain: true}, f.request)
+		f.saveFile("source", fmt.Sprintln(isBeside))
+		f.runThere("until [ deps -nt source ]; do touch deps; done")
+		f.endCommand()
+		if isBeside {
+			f.runCommand("[ source -nt deps ] && [ deps -nt other ] && until [ deps -nt source ]; do touch deps; done")
+		}
+		f.runCommand("[ deps -nt source ]")
+	}
 }

@@ -36,11 +36,12 @@ func (e *UnknownStateError) Error() string { return e.Why }
 
 // plan is how a directory gets from its record to an upload. Making it changes nothing on disk.
 type plan struct {
-	written []*tree.File // files of the upload that must be written
-	touched []*tree.File // files of the upload that match the disk, but to which the user has given another time
-	removed []string     // names to remove, with everything in them
-	emptied []string     // directories to remove unless something stays in them
-	staying []tree.File  // recorded files that stay, in place of the upload's version or in addition to its files
+	written    []*tree.File // files of the upload that must be written
+	touched    []*tree.File // files of the upload that match the disk, but to which the user has given another time
+	editedLate []*tree.File // unchanged files with the flag editedInCommand
+	removed    []string     // names to remove, with everything in them
+	emptied    []string     // directories to remove unless something stays in them
+	staying    []tree.File  // recorded files that stay, in place of the upload's version or in addition to its files
 
 	overrides      []layers.Refusal
 	hidden         [][]byte // outputs that the user's tree had before git began to ignore them
@@ -200,7 +201,10 @@ func (p *planner) keepUnchanged(old, f *tree.File) {
 	f.Flags = old.Flags & (byCommand | hasOldTime)
 	hasTimeOfWriteBack := old.Flags&(byLastCommand|touchedByLastCommand) != 0 && layers.IsTimeOfWriteBack(f.Time, p.request.GetWrittenBackNs())
 	isTouchedByUser := f.Time != old.Time && !hasTimeOfWriteBack
-	if f.Type == tree.Regular && isTouchedByUser && !tree.IsInGit(f.Name) {
+	switch {
+	case old.Flags&editedInCommand != 0:
+		p.editedLate = append(p.editedLate, f)
+	case f.Type == tree.Regular && isTouchedByUser && !tree.IsInGit(f.Name):
 		p.touched = append(p.touched, f)
 	}
 }

@@ -68,7 +68,8 @@ const (
 	hasOldTime    = 16 // a command gave it an old time that no source had, so it is older here than for the user
 	replacesSent  = 32 // it has replaced a file of the upload
 
-	touchedByLastCommand = 64 // the last command changed only its time
+	touchedByLastCommand = 64  // the last command changed only its time
+	editedInCommand      = 128 // an edit came while a plain command ran, whose newer outputs may be from the old content
 )
 
 // noLayer is the layer of a file that does not come from an upload.

@@ -201,11 +201,24 @@ func (t *Tracker) RemoveCommand(c *Command) {
 	}
 }
 
+// noteLateEdit remembers an edit of a name if a plain command has begun before the newest command, which brings the
+// edits. That plain command may have read the old content, and still be writing an output from it.
+func (t *Tracker) noteLateEdit(name string) {
+	if first := slices.IndexFunc(t.commands, func(c *Command) bool { return c.IsPlain }); first >= 0 && first < len(t.commands)-1 {
+		t.lateEdits[name] = true
+	}
+}
+
 // EndLastCommand is EndJob for a directory that may have been shared.
 func (t *Tracker) EndLastCommand(root *os.Root, clockDir string) (all *Changes, err error) {
 	all, err = t.EndJob(root, clockDir)
 	if err != nil {
 		return nil, err
+	}
+	for name := range t.lateEdits {
+		if f := tree.Find(t.files, name); f != nil && f.Type != tree.Directory {
+			f.Flags |= editedInCommand
+		}
 	}
 	t.attributeChanges(root, all)
 	t.HasWithheldChanges = all.selectNames(func(name string) bool { return t.authorsByName[name].staysOnWorker() }).HasFiles()

@@ -19,6 +19,7 @@ type Tracker struct {
 	tracksReads   bool                   // prepare is due, and access times show what it reads
 	hasEdits      bool                   // see ApplyEdit
 	editedAt      map[string]editTime    // the last edit of each name that edits have changed
+	lateEdits     map[string]bool        // the names that get the flag editedInCommand
 	conflicts     map[string]bool        // names where the job's change has blocked the user's edit
 	lastRules     *gitView               // the ignore rules at the last scan; nil: the job follows no edits
 	hadOtherHead  bool                   // HEAD had moved at the last scan
@@ -51,6 +52,7 @@ func (t *Tracker) beginFollowing(root *os.Root, files []tree.File) {
 func (t *Tracker) recordStart(ctx context.Context, root *os.Root, clockDir string, isReowned bool) error {
 	t.gitSettings = map[string][]byte{}
 	t.editedAt = map[string]editTime{}
+	t.lateEdits = map[string]bool{}
 	t.conflicts = map[string]bool{}
 	t.declinedLinks = map[string]tree.Digest{}
 	disk := tree.NewCursor(root)
