@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/longoutput"
@@ -60,6 +61,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(scheduler.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
 		{"clients that share their jobs with one client", number(fsm.MaxSharedClients), ""},
+		{"GitHub's event file, the record of a CI job's steps, and `.git/weir-written`", sizeOf(osfile.MaxListBytes) + " each", ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},
 		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},
 		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.MaxBytes), sizeOf(fsm.MaxReasonLen)), ""},

@@ -31,8 +31,8 @@ func TestSubmitKeepsOptionsFromOldNodes(t *testing.T) {
 	}
 	level.Store(release.BaseLevel)
 	testenv.Must(t, submit())
-	_, err := cl.Submit(t.Context(), &pb.SubmitRequest{Spec: &pb.JobSpec{Pull: true, CiRun: &pb.CIRun{}}})
-	if !Refused(err) || !strings.Contains(Message(err), "does not support weir run --ci inside CI:") {
+	_, err := cl.Submit(t.Context(), &pb.SubmitRequest{Spec: &pb.JobSpec{Pull: true, Workspace: &pb.Workspace{Rules: &pb.SharingRules{}}}})
+	if !Refused(err) || !strings.Contains(Message(err), "does not support one workspace for all commands of a tree:") {
 		t.Errorf("an option of a later level: %v", err)
 	}
 	level.Store(0)

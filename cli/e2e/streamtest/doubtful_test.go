@@ -48,7 +48,9 @@ func TestDoubtfulFiles(t *testing.T) {
 			s := w.startPipedShell("shell")
 			s.expectLine("umask 077; echo 1 >plain", "")
 			w.awaitFile("plain", "1\n")
-			w.expect(`umask 022; weir exec --include .env -- sh -c 'cp .env ~/env' 2>/dev/null`, result{})
+			// The shell records a file just after it has written it.
+			w.editTree(`umask 022; while weir run --dry-run 2>/dev/null | grep -q owner; do sleep 0.1; done`)
+			w.expect(`umask 022; said=$(weir exec --include .env -- sh -c 'cp .env ~/env' 2>&1) || echo "$said"`, result{})
 			s.expectLine("cat ~/env >copy", "")
 			w.awaitFile("copy", "hush\n")
 			s.expectEndWith()

@@ -30,7 +30,9 @@ func TestBadgeIgnoresOtherClients(t *testing.T) {
 	v.expect("/hint/team%2Fapp/badge.svg?client=", "the client in the address is empty")
 	v.expect("/hint/team%2Fapp.json?client=ci", `"state":"failed"`)
 	v.expect("/hint/team%2Fapp?client=ci", "client=ci")
-	w.signIn(at, stranger).expect("/hint/team%2Fapp/badge.svg?client=ci", "does not share its jobs", "!team/app: ")
+	w.signIn(at, stranger).expect("/hint/team%2Fapp/badge.svg?client=ci", "team/app: failed") // as for any visitor
+	private, _ := w.serve(web.Options{Capability: w.Admin, BaseURL: site})
+	w.signIn(private, stranger).expect("/hint/team%2Fapp/badge.svg?client=ci", "does not share its jobs", "!team/app: ")
 }
 
 // CI gives one hint to all jobs and branches of a repository.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -99,7 +100,9 @@ func TestEachPoolAndImageHasItsOwnWorkspace(t *testing.T) {
 		var said bytes.Buffer
 		spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: c.image}}}
 		files := &FileOptions{Tree: tree, pool: &pb.Pool{Name: c.pool}, sent: &writeback.Baseline{}}
-		new(WorkspaceOptions).AddToSpec(t.Context(), &cmdenv.Env{Stderr: &said}, &attach.Job{Request: &pb.SubmitRequest{Spec: spec}}, files)
+		run := &attach.Job{Request: &pb.SubmitRequest{Spec: spec}}
+		new(WorkspaceOptions).AddToSpec(t.Context(), &cmdenv.Env{Stderr: &said}, run, files)
+		testenv.Must(t, run.State.StartCommand(t.Context(), spec.Workspace, upload.CommandStart{First: 1}))
 		if spec.Workspace.Command != c.command || (said.Len() > 0) != c.isAnnounced {
 			t.Errorf("%+v is command %d, and says %q", c, spec.Workspace.Command, &said)
 		}
