@@ -68,6 +68,7 @@ const (
 	CIRun
 	SecretEnv
 	SharingRules
+	StepChanges
 
 	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
@@ -78,7 +79,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{SharingRules: 23}
+var laterLevels = map[Features]uint32{SharingRules: 23, StepChanges: 23}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {
@@ -142,6 +143,7 @@ var features = append([]featureInfo{
 	{SecretEnv, "secret-env", "--secret-env", func(s *pb.JobSpec) bool { return len(s.GetSecretEnv()) > 0 }},
 	{SharingRules, "sharing-rules", "one workspace for all commands of a tree",
 		func(s *pb.JobSpec) bool { return s.GetWorkspace().GetRules() != nil }},
+	{StepChanges, "step-changes", "a CI step whose changes come back", func(s *pb.JobSpec) bool { return s.GetCiRun().GetReturnsChanges() }},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {

@@ -140,7 +140,10 @@ type Manifest struct {
 	// for artifacts: the summary of their test reports has a secret of the job or of its inputs, so show only its counts; from level 20
 	SecretInReports bool `protobuf:"varint,5,opt,name=secret_in_reports,json=secretInReports,proto3" json:"secret_in_reports,omitempty"`
 	// for artifacts: how many matching files are missing, because the client had them already; from level 22
-	LeftOutFiles  int64 `protobuf:"varint,6,opt,name=left_out_files,json=leftOutFiles,proto3" json:"left_out_files,omitempty"`
+	LeftOutFiles int64 `protobuf:"varint,6,opt,name=left_out_files,json=leftOutFiles,proto3" json:"left_out_files,omitempty"`
+	// For the artifacts of a CI step: the last pieces are a second bundle, with its changes. Only the job's own client
+	// and admins may read those. The other fields then describe the pieces before them. From level 23.
+	Changes       *ManifestPart `protobuf:"bytes,7,opt,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +220,82 @@ func (x *Manifest) GetLeftOutFiles() int64 {
 	return 0
 }
 
+func (x *Manifest) GetChanges() *ManifestPart {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// ManifestPart describes a bundle within the pieces of a Manifest.
+type ManifestPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pieces        uint32                 `protobuf:"varint,1,opt,name=pieces,proto3" json:"pieces,omitempty"` // how many it has
+	IndexPieces   uint32                 `protobuf:"varint,2,opt,name=index_pieces,json=indexPieces,proto3" json:"index_pieces,omitempty"`
+	Files         int64                  `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
+	Bytes         int64                  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ManifestPart) Reset() {
+	*x = ManifestPart{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ManifestPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ManifestPart) ProtoMessage() {}
+
+func (x *ManifestPart) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ManifestPart.ProtoReflect.Descriptor instead.
+func (*ManifestPart) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ManifestPart) GetPieces() uint32 {
+	if x != nil {
+		return x.Pieces
+	}
+	return 0
+}
+
+func (x *ManifestPart) GetIndexPieces() uint32 {
+	if x != nil {
+		return x.IndexPieces
+	}
+	return 0
+}
+
+func (x *ManifestPart) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *ManifestPart) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // Piece is at most 16 MiB of a bundle, compressed on its own with zstd.
 type Piece struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +308,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[1]
+	mi := &file_weir_v1_bundle_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +320,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[1]
+	mi := &file_weir_v1_bundle_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +333,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Piece) GetSha256() []byte {
@@ -309,7 +388,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[2]
+	mi := &file_weir_v1_bundle_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +400,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[2]
+	mi := &file_weir_v1_bundle_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +413,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Bundle) GetId() string {
@@ -470,7 +549,7 @@ type UploadDetails struct {
 
 func (x *UploadDetails) Reset() {
 	*x = UploadDetails{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[3]
+	mi := &file_weir_v1_bundle_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +561,7 @@ func (x *UploadDetails) String() string {
 func (*UploadDetails) ProtoMessage() {}
 
 func (x *UploadDetails) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[3]
+	mi := &file_weir_v1_bundle_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +574,7 @@ func (x *UploadDetails) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadDetails.ProtoReflect.Descriptor instead.
 func (*UploadDetails) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UploadDetails) GetTimeSteps() []int64 {
@@ -525,7 +604,7 @@ type LayerListing struct {
 
 func (x *LayerListing) Reset() {
 	*x = LayerListing{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +616,7 @@ func (x *LayerListing) String() string {
 func (*LayerListing) ProtoMessage() {}
 
 func (x *LayerListing) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +629,7 @@ func (x *LayerListing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayerListing.ProtoReflect.Descriptor instead.
 func (*LayerListing) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LayerListing) GetRemoved() [][]byte {
@@ -594,7 +673,7 @@ type TreeEdit struct {
 
 func (x *TreeEdit) Reset() {
 	*x = TreeEdit{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +685,7 @@ func (x *TreeEdit) String() string {
 func (*TreeEdit) ProtoMessage() {}
 
 func (x *TreeEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +698,7 @@ func (x *TreeEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeEdit.ProtoReflect.Descriptor instead.
 func (*TreeEdit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TreeEdit) GetLayer() *Manifest {
@@ -682,7 +761,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +773,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +786,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WrittenBack) GetTaken() []*TakenChange {
@@ -729,7 +808,7 @@ type TakenChange struct {
 
 func (x *TakenChange) Reset() {
 	*x = TakenChange{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +820,7 @@ func (x *TakenChange) String() string {
 func (*TakenChange) ProtoMessage() {}
 
 func (x *TakenChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +833,7 @@ func (x *TakenChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakenChange.ProtoReflect.Descriptor instead.
 func (*TakenChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TakenChange) GetName() []byte {
@@ -789,7 +868,7 @@ type Prompt struct {
 
 func (x *Prompt) Reset() {
 	*x = Prompt{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +880,7 @@ func (x *Prompt) String() string {
 func (*Prompt) ProtoMessage() {}
 
 func (x *Prompt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +893,7 @@ func (x *Prompt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prompt.ProtoReflect.Descriptor instead.
 func (*Prompt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Prompt) GetHasChanges() bool {
@@ -845,7 +924,7 @@ type EditsDelivered struct {
 
 func (x *EditsDelivered) Reset() {
 	*x = EditsDelivered{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +936,7 @@ func (x *EditsDelivered) String() string {
 func (*EditsDelivered) ProtoMessage() {}
 
 func (x *EditsDelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +949,7 @@ func (x *EditsDelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsDelivered.ProtoReflect.Descriptor instead.
 func (*EditsDelivered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EditsDelivered) GetRequest() uint64 {
@@ -915,7 +994,7 @@ type EditReceipt struct {
 
 func (x *EditReceipt) Reset() {
 	*x = EditReceipt{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1006,7 @@ func (x *EditReceipt) String() string {
 func (*EditReceipt) ProtoMessage() {}
 
 func (x *EditReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1019,7 @@ func (x *EditReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditReceipt.ProtoReflect.Descriptor instead.
 func (*EditReceipt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EditReceipt) GetRefused() []*RefusedEdit {
@@ -998,7 +1077,7 @@ type RefusedEdit struct {
 
 func (x *RefusedEdit) Reset() {
 	*x = RefusedEdit{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1089,7 @@ func (x *RefusedEdit) String() string {
 func (*RefusedEdit) ProtoMessage() {}
 
 func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1102,7 @@ func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedEdit.ProtoReflect.Descriptor instead.
 func (*RefusedEdit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RefusedEdit) GetName() []byte {
@@ -1067,7 +1146,7 @@ type FileVersion struct {
 
 func (x *FileVersion) Reset() {
 	*x = FileVersion{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1158,7 @@ func (x *FileVersion) String() string {
 func (*FileVersion) ProtoMessage() {}
 
 func (x *FileVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1171,7 @@ func (x *FileVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileVersion.ProtoReflect.Descriptor instead.
 func (*FileVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FileVersion) GetId() []byte {
@@ -1133,14 +1212,15 @@ type WorkspaceChanges struct {
 	OldFiles     []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`
 	IgnoredMoves []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // removed files that were really moved to an ignored path
 	// written or touched files that were changed before a TreeEdit arrived, by the client's clock
-	BeforeEdits   []*FileTime `protobuf:"bytes,6,rep,name=before_edits,json=beforeEdits,proto3" json:"before_edits,omitempty"`
+	BeforeEdits   []*FileTime   `protobuf:"bytes,6,rep,name=before_edits,json=beforeEdits,proto3" json:"before_edits,omitempty"`
+	Staged        []*StagedFile `protobuf:"bytes,7,rep,name=staged,proto3" json:"staged,omitempty"` // only for a CI step: the entries of git's index that the job has changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkspaceChanges) Reset() {
 	*x = WorkspaceChanges{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[13]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1232,7 @@ func (x *WorkspaceChanges) String() string {
 func (*WorkspaceChanges) ProtoMessage() {}
 
 func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[13]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1245,7 @@ func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
 func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WorkspaceChanges) GetRemoved() [][]byte {
@@ -1210,6 +1290,82 @@ func (x *WorkspaceChanges) GetBeforeEdits() []*FileTime {
 	return nil
 }
 
+func (x *WorkspaceChanges) GetStaged() []*StagedFile {
+	if x != nil {
+		return x.Staged
+	}
+	return nil
+}
+
+// StagedFile is an entry of git's index.
+type StagedFile struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Mode            uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`                                                // git's mode; 0: the entry is gone
+	Id              []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`                                                     // of git's object
+	IsOnlyAnnounced bool                   `protobuf:"varint,4,opt,name=is_only_announced,json=isOnlyAnnounced,proto3" json:"is_only_announced,omitempty"` // by git add --intent-to-add
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *StagedFile) Reset() {
+	*x = StagedFile{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagedFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagedFile) ProtoMessage() {}
+
+func (x *StagedFile) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagedFile.ProtoReflect.Descriptor instead.
+func (*StagedFile) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *StagedFile) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *StagedFile) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *StagedFile) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *StagedFile) GetIsOnlyAnnounced() bool {
+	if x != nil {
+		return x.IsOnlyAnnounced
+	}
+	return false
+}
+
 // FileTime is when a file was modified.
 type FileTime struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1221,7 +1377,7 @@ type FileTime struct {
 
 func (x *FileTime) Reset() {
 	*x = FileTime{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[14]
+	mi := &file_weir_v1_bundle_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1389,7 @@ func (x *FileTime) String() string {
 func (*FileTime) ProtoMessage() {}
 
 func (x *FileTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[14]
+	mi := &file_weir_v1_bundle_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1402,7 @@ func (x *FileTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
 func (*FileTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FileTime) GetName() []byte {
@@ -1274,7 +1430,7 @@ type IgnoredMove struct {
 
 func (x *IgnoredMove) Reset() {
 	*x = IgnoredMove{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	mi := &file_weir_v1_bundle_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1442,7 @@ func (x *IgnoredMove) String() string {
 func (*IgnoredMove) ProtoMessage() {}
 
 func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	mi := &file_weir_v1_bundle_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1455,7 @@ func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
 func (*IgnoredMove) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IgnoredMove) GetOldName() []byte {
@@ -1330,7 +1486,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[16]
+	mi := &file_weir_v1_bundle_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1498,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[16]
+	mi := &file_weir_v1_bundle_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1511,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -1404,7 +1560,7 @@ type FilesBudget struct {
 
 func (x *FilesBudget) Reset() {
 	*x = FilesBudget{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[17]
+	mi := &file_weir_v1_bundle_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1572,7 @@ func (x *FilesBudget) String() string {
 func (*FilesBudget) ProtoMessage() {}
 
 func (x *FilesBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[17]
+	mi := &file_weir_v1_bundle_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1585,7 @@ func (x *FilesBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesBudget.ProtoReflect.Descriptor instead.
 func (*FilesBudget) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FilesBudget) GetBytes() int64 {
@@ -1458,7 +1614,7 @@ type NodeBudget struct {
 
 func (x *NodeBudget) Reset() {
 	*x = NodeBudget{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[18]
+	mi := &file_weir_v1_bundle_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1626,7 @@ func (x *NodeBudget) String() string {
 func (*NodeBudget) ProtoMessage() {}
 
 func (x *NodeBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[18]
+	mi := &file_weir_v1_bundle_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1639,7 @@ func (x *NodeBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeBudget.ProtoReflect.Descriptor instead.
 func (*NodeBudget) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeBudget) GetNodeId() string {
@@ -1511,14 +1667,20 @@ var File_weir_v1_bundle_proto protoreflect.FileDescriptor
 
 const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\xd3\x01\n" +
+	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\x84\x02\n" +
 	"\bManifest\x12&\n" +
 	"\x06pieces\x18\x01 \x03(\v2\x0e.weir.v1.PieceR\x06pieces\x12!\n" +
 	"\findex_pieces\x18\x02 \x01(\rR\vindexPieces\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x03R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12*\n" +
 	"\x11secret_in_reports\x18\x05 \x01(\bR\x0fsecretInReports\x12$\n" +
-	"\x0eleft_out_files\x18\x06 \x01(\x03R\fleftOutFiles\"c\n" +
+	"\x0eleft_out_files\x18\x06 \x01(\x03R\fleftOutFiles\x12/\n" +
+	"\achanges\x18\a \x01(\v2\x15.weir.v1.ManifestPartR\achanges\"u\n" +
+	"\fManifestPart\x12\x16\n" +
+	"\x06pieces\x18\x01 \x01(\rR\x06pieces\x12!\n" +
+	"\findex_pieces\x18\x02 \x01(\rR\vindexPieces\x12\x14\n" +
+	"\x05files\x18\x03 \x01(\x03R\x05files\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\"c\n" +
 	"\x05Piece\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x1f\n" +
@@ -1594,14 +1756,21 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\rR\x04type\x12#\n" +
 	"\ris_executable\x18\x03 \x01(\bR\fisExecutable\x12\x18\n" +
-	"\acontent\x18\x04 \x01(\fR\acontent\"\x97\x02\n" +
+	"\acontent\x18\x04 \x01(\fR\acontent\"\xc4\x02\n" +
 	"\x10WorkspaceChanges\x12\x18\n" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x1b\n" +
 	"\tmade_dirs\x18\x02 \x03(\fR\bmadeDirs\x12+\n" +
 	"\atouched\x18\x03 \x03(\v2\x11.weir.v1.FileTimeR\atouched\x12.\n" +
 	"\told_files\x18\x04 \x03(\v2\x11.weir.v1.FileTimeR\boldFiles\x129\n" +
 	"\rignored_moves\x18\x05 \x03(\v2\x14.weir.v1.IgnoredMoveR\fignoredMoves\x124\n" +
-	"\fbefore_edits\x18\x06 \x03(\v2\x11.weir.v1.FileTimeR\vbeforeEdits\"7\n" +
+	"\fbefore_edits\x18\x06 \x03(\v2\x11.weir.v1.FileTimeR\vbeforeEdits\x12+\n" +
+	"\x06staged\x18\a \x03(\v2\x13.weir.v1.StagedFileR\x06staged\"p\n" +
+	"\n" +
+	"StagedFile\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
+	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\fR\x02id\x12*\n" +
+	"\x11is_only_announced\x18\x04 \x01(\bR\x0fisOnlyAnnounced\"7\n" +
 	"\bFileTime\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x17\n" +
 	"\atime_ns\x18\x02 \x01(\x12R\x06timeNs\"C\n" +
@@ -1647,52 +1816,56 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
 	(*Manifest)(nil),         // 2: weir.v1.Manifest
-	(*Piece)(nil),            // 3: weir.v1.Piece
-	(*Bundle)(nil),           // 4: weir.v1.Bundle
-	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
-	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
-	(*TreeEdit)(nil),         // 7: weir.v1.TreeEdit
-	(*WrittenBack)(nil),      // 8: weir.v1.WrittenBack
-	(*TakenChange)(nil),      // 9: weir.v1.TakenChange
-	(*Prompt)(nil),           // 10: weir.v1.Prompt
-	(*EditsDelivered)(nil),   // 11: weir.v1.EditsDelivered
-	(*EditReceipt)(nil),      // 12: weir.v1.EditReceipt
-	(*RefusedEdit)(nil),      // 13: weir.v1.RefusedEdit
-	(*FileVersion)(nil),      // 14: weir.v1.FileVersion
-	(*WorkspaceChanges)(nil), // 15: weir.v1.WorkspaceChanges
-	(*FileTime)(nil),         // 16: weir.v1.FileTime
-	(*IgnoredMove)(nil),      // 17: weir.v1.IgnoredMove
-	(*Artifacts)(nil),        // 18: weir.v1.Artifacts
-	(*FilesBudget)(nil),      // 19: weir.v1.FilesBudget
-	(*NodeBudget)(nil),       // 20: weir.v1.NodeBudget
+	(*ManifestPart)(nil),     // 3: weir.v1.ManifestPart
+	(*Piece)(nil),            // 4: weir.v1.Piece
+	(*Bundle)(nil),           // 5: weir.v1.Bundle
+	(*UploadDetails)(nil),    // 6: weir.v1.UploadDetails
+	(*LayerListing)(nil),     // 7: weir.v1.LayerListing
+	(*TreeEdit)(nil),         // 8: weir.v1.TreeEdit
+	(*WrittenBack)(nil),      // 9: weir.v1.WrittenBack
+	(*TakenChange)(nil),      // 10: weir.v1.TakenChange
+	(*Prompt)(nil),           // 11: weir.v1.Prompt
+	(*EditsDelivered)(nil),   // 12: weir.v1.EditsDelivered
+	(*EditReceipt)(nil),      // 13: weir.v1.EditReceipt
+	(*RefusedEdit)(nil),      // 14: weir.v1.RefusedEdit
+	(*FileVersion)(nil),      // 15: weir.v1.FileVersion
+	(*WorkspaceChanges)(nil), // 16: weir.v1.WorkspaceChanges
+	(*StagedFile)(nil),       // 17: weir.v1.StagedFile
+	(*FileTime)(nil),         // 18: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 19: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 20: weir.v1.Artifacts
+	(*FilesBudget)(nil),      // 21: weir.v1.FilesBudget
+	(*NodeBudget)(nil),       // 22: weir.v1.NodeBudget
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
-	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
-	0,  // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
-	2,  // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
-	2,  // 3: weir.v1.TreeEdit.layer:type_name -> weir.v1.Manifest
-	11, // 4: weir.v1.TreeEdit.delivered:type_name -> weir.v1.EditsDelivered
-	8,  // 5: weir.v1.TreeEdit.written_back:type_name -> weir.v1.WrittenBack
-	9,  // 6: weir.v1.WrittenBack.taken:type_name -> weir.v1.TakenChange
-	13, // 7: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
-	10, // 8: weir.v1.EditReceipt.prompt:type_name -> weir.v1.Prompt
-	2,  // 9: weir.v1.EditReceipt.changes:type_name -> weir.v1.Manifest
-	14, // 10: weir.v1.RefusedEdit.version:type_name -> weir.v1.FileVersion
-	16, // 11: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
-	16, // 12: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
-	17, // 13: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
-	16, // 14: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
-	20, // 15: weir.v1.FilesBudget.nodes:type_name -> weir.v1.NodeBudget
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	4,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
+	3,  // 1: weir.v1.Manifest.changes:type_name -> weir.v1.ManifestPart
+	0,  // 2: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
+	2,  // 3: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
+	2,  // 4: weir.v1.TreeEdit.layer:type_name -> weir.v1.Manifest
+	12, // 5: weir.v1.TreeEdit.delivered:type_name -> weir.v1.EditsDelivered
+	9,  // 6: weir.v1.TreeEdit.written_back:type_name -> weir.v1.WrittenBack
+	10, // 7: weir.v1.WrittenBack.taken:type_name -> weir.v1.TakenChange
+	14, // 8: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
+	11, // 9: weir.v1.EditReceipt.prompt:type_name -> weir.v1.Prompt
+	2,  // 10: weir.v1.EditReceipt.changes:type_name -> weir.v1.Manifest
+	15, // 11: weir.v1.RefusedEdit.version:type_name -> weir.v1.FileVersion
+	18, // 12: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	18, // 13: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	19, // 14: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	18, // 15: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
+	17, // 16: weir.v1.WorkspaceChanges.staged:type_name -> weir.v1.StagedFile
+	22, // 17: weir.v1.FilesBudget.nodes:type_name -> weir.v1.NodeBudget
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -1706,7 +1879,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -534,10 +534,12 @@ type FindBundleRequest struct {
 	//	*FindBundleRequest_ArtifactsOf
 	//	*FindBundleRequest_Id
 	//	*FindBundleRequest_CacheName
-	By            isFindBundleRequest_By `protobuf_oneof:"by"`
-	Proof         *LeaseProof            `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
-	CacheScope    string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`  // Grant.cache_scope or GrantFiles.read_scope
-	WithPieces    bool                   `protobuf:"varint,6,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"` // the node may fill in Bundle.small_pieces
+	By         isFindBundleRequest_By `protobuf_oneof:"by"`
+	Proof      *LeaseProof            `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
+	CacheScope string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`  // Grant.cache_scope or GrantFiles.read_scope
+	WithPieces bool                   `protobuf:"varint,6,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"` // the node may fill in Bundle.small_pieces
+	// With artifacts_of: the reply also has Manifest.changes and its pieces, which it otherwise lacks. From level 23.
+	WithChanges   bool `protobuf:"varint,7,opt,name=with_changes,json=withChanges,proto3" json:"with_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -623,6 +625,13 @@ func (x *FindBundleRequest) GetCacheScope() string {
 func (x *FindBundleRequest) GetWithPieces() bool {
 	if x != nil {
 		return x.WithPieces
+	}
+	return false
+}
+
+func (x *FindBundleRequest) GetWithChanges() bool {
+	if x != nil {
+		return x.WithChanges
 	}
 	return false
 }
@@ -1661,7 +1670,7 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\x05proof\x18\x02 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"V\n" +
 	"\x11CommitUploadReply\x12'\n" +
 	"\x06bundle\x18\x01 \x01(\v2\x0f.weir.v1.BundleR\x06bundle\x12\x18\n" +
-	"\amissing\x18\x02 \x03(\rR\amissing\"\xde\x01\n" +
+	"\amissing\x18\x02 \x03(\rR\amissing\"\x81\x02\n" +
 	"\x11FindBundleRequest\x12#\n" +
 	"\fartifacts_of\x18\x01 \x01(\x04H\x00R\vartifactsOf\x12\x10\n" +
 	"\x02id\x18\x02 \x01(\tH\x00R\x02id\x12\x1f\n" +
@@ -1671,7 +1680,8 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\vcache_scope\x18\x05 \x01(\tR\n" +
 	"cacheScope\x12\x1f\n" +
 	"\vwith_pieces\x18\x06 \x01(\bR\n" +
-	"withPiecesB\x04\n" +
+	"withPieces\x12!\n" +
+	"\fwith_changes\x18\a \x01(\bR\vwithChangesB\x04\n" +
 	"\x02by\"\x90\x01\n" +
 	"\x0fGetPieceRequest\x12#\n" +
 	"\x03ref\x18\x01 \x01(\v2\x11.weir.v1.PieceRefR\x03ref\x12\x14\n" +

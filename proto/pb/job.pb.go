@@ -1081,8 +1081,11 @@ type CIRun struct {
 	Variables []*EnvVar `protobuf:"bytes,1,rep,name=variables,proto3" json:"variables,omitempty"`
 	// The client wants Outcome.changed_sources.
 	ChecksSources bool `protobuf:"varint,2,opt,name=checks_sources,json=checksSources,proto3" json:"checks_sources,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The job's changes to its checkout go back to the client, and its outcome has step_changes. It implies
+	// checks_sources. Only with Pool.takes_step_changes. From level 23.
+	ReturnsChanges bool `protobuf:"varint,3,opt,name=returns_changes,json=returnsChanges,proto3" json:"returns_changes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CIRun) Reset() {
@@ -1125,6 +1128,13 @@ func (x *CIRun) GetVariables() []*EnvVar {
 func (x *CIRun) GetChecksSources() bool {
 	if x != nil {
 		return x.ChecksSources
+	}
+	return false
+}
+
+func (x *CIRun) GetReturnsChanges() bool {
+	if x != nil {
+		return x.ReturnsChanges
 	}
 	return false
 }
@@ -2698,8 +2708,10 @@ type Outcome struct {
 	// With JobSpec.ci_run: the entries of JobSpec.caches that lie in the checkout, and that the job's command is
 	// known never to have changed, in this job or an earlier one. From level 22.
 	UnchangedCaches []string `protobuf:"bytes,15,rep,name=unchanged_caches,json=unchangedCaches,proto3" json:"unchanged_caches,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With CIRun.returns_changes, once the command has exited. Absent: it has changed nothing. From level 23.
+	StepChanges   *StepChanges `protobuf:"bytes,16,opt,name=step_changes,json=stepChanges,proto3" json:"step_changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
@@ -2837,6 +2849,70 @@ func (x *Outcome) GetUnchangedCaches() []string {
 	return nil
 }
 
+func (x *Outcome) GetStepChanges() *StepChanges {
+	if x != nil {
+		return x.StepChanges
+	}
+	return nil
+}
+
+// StepChanges says what has become of the changes of a CI step.
+type StepChanges struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The worker stores them with the job's artifacts; see Manifest.changes. A success needs them, unless the job
+	// runs at most once.
+	AreSent bool `protobuf:"varint,1,opt,name=are_sent,json=areSent,proto3" json:"are_sent,omitempty"`
+	// Why the runner's checkout cannot become what the command has left, such as a new tag. It continues the
+	// sentence "the command itself has succeeded, but".
+	Loss          string `protobuf:"bytes,2,opt,name=loss,proto3" json:"loss,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepChanges) Reset() {
+	*x = StepChanges{}
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepChanges) ProtoMessage() {}
+
+func (x *StepChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepChanges.ProtoReflect.Descriptor instead.
+func (*StepChanges) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *StepChanges) GetAreSent() bool {
+	if x != nil {
+		return x.AreSent
+	}
+	return false
+}
+
+func (x *StepChanges) GetLoss() string {
+	if x != nil {
+		return x.Loss
+	}
+	return ""
+}
+
 // ChangedSources lists the uploaded files and links whose content a job has changed, or that it has deleted. It
 // compares with what the job got, after its inputs. Times and modes do not count.
 type ChangedSources struct {
@@ -2851,7 +2927,7 @@ type ChangedSources struct {
 
 func (x *ChangedSources) Reset() {
 	*x = ChangedSources{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +2939,7 @@ func (x *ChangedSources) String() string {
 func (*ChangedSources) ProtoMessage() {}
 
 func (x *ChangedSources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +2952,7 @@ func (x *ChangedSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedSources.ProtoReflect.Descriptor instead.
 func (*ChangedSources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangedSources) GetFiles() []*ChangedSource {
@@ -2918,7 +2994,7 @@ type ChangedSource struct {
 
 func (x *ChangedSource) Reset() {
 	*x = ChangedSource{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3006,7 @@ func (x *ChangedSource) String() string {
 func (*ChangedSource) ProtoMessage() {}
 
 func (x *ChangedSource) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3019,7 @@ func (x *ChangedSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedSource.ProtoReflect.Descriptor instead.
 func (*ChangedSource) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangedSource) GetName() []byte {
@@ -2981,7 +3057,7 @@ type ServerWait struct {
 
 func (x *ServerWait) Reset() {
 	*x = ServerWait{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3069,7 @@ func (x *ServerWait) String() string {
 func (*ServerWait) ProtoMessage() {}
 
 func (x *ServerWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3082,7 @@ func (x *ServerWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerWait.ProtoReflect.Descriptor instead.
 func (*ServerWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ServerWait) GetSubject() uint64 {
@@ -3048,7 +3124,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3136,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3149,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -3101,7 +3177,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3189,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3202,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Phase) GetName() string {
@@ -3171,7 +3247,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3259,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3272,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -3309,7 +3385,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3397,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3410,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -3367,7 +3443,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +3455,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +3468,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -3475,7 +3551,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3563,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3576,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3711,7 +3787,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3799,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3812,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3787,13 +3863,15 @@ type Pool struct {
 	TakesDonors  bool `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`
 	// The cluster has level 23, and workers with workspaces are connected, all of which know Workspace.rules.
 	TakesSharingRules bool `protobuf:"varint,26,opt,name=takes_sharing_rules,json=takesSharingRules,proto3" json:"takes_sharing_rules,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The cluster has level 23, and the pool has no worker that would run a CI step without knowing CIRun.returns_changes.
+	TakesStepChanges bool `protobuf:"varint,27,opt,name=takes_step_changes,json=takesStepChanges,proto3" json:"takes_step_changes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3883,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3896,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Pool) GetName() string {
@@ -3968,6 +4046,13 @@ func (x *Pool) GetTakesSharingRules() bool {
 	return false
 }
 
+func (x *Pool) GetTakesStepChanges() bool {
+	if x != nil {
+		return x.TakesStepChanges
+	}
+	return false
+}
+
 // PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes and
 // wait_limit_ms apply to jobs that do not set their own. If the pool sets one of these limits, no
 // job may ask for more.
@@ -4018,7 +4103,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4115,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4128,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -4267,7 +4352,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4364,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4377,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -4354,7 +4439,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4451,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4464,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Worker) GetPool() string {
@@ -4604,7 +4689,7 @@ type WorkerDeliveries struct {
 
 func (x *WorkerDeliveries) Reset() {
 	*x = WorkerDeliveries{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4701,7 @@ func (x *WorkerDeliveries) String() string {
 func (*WorkerDeliveries) ProtoMessage() {}
 
 func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4714,7 @@ func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeliveries.ProtoReflect.Descriptor instead.
 func (*WorkerDeliveries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WorkerDeliveries) GetArtifacts() uint32 {
@@ -4663,7 +4748,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4760,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4773,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4710,7 +4795,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4722,7 +4807,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4735,7 +4820,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4772,7 +4857,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +4869,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +4882,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4832,7 +4917,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4844,7 +4929,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4857,7 +4942,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4885,7 +4970,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +4982,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +4995,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4938,7 +5023,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5035,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5048,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4991,7 +5076,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5088,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5101,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -5044,7 +5129,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5141,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5154,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Revision) GetCommit() string {
@@ -5105,7 +5190,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5117,7 +5202,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5130,7 +5215,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Client) GetName() string {
@@ -5221,7 +5306,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5233,7 +5318,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[48]
+	mi := &file_weir_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5246,7 +5331,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -5278,7 +5363,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[49]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5375,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[49]
+	mi := &file_weir_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5388,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -5353,7 +5438,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[50]
+	mi := &file_weir_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5450,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[50]
+	mi := &file_weir_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5463,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -5411,7 +5496,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[51]
+	mi := &file_weir_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5508,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[51]
+	mi := &file_weir_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5521,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Capability) GetId() string {
@@ -5543,10 +5628,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06ci_run\x187 \x01(\v2\x0e.weir.v1.CIRunR\x05ciRun\x12\x1d\n" +
 	"\n" +
 	"secret_env\x189 \x03(\tR\tsecretEnvB\x06\n" +
-	"\x04kind\"]\n" +
+	"\x04kind\"\x86\x01\n" +
 	"\x05CIRun\x12-\n" +
 	"\tvariables\x18\x01 \x03(\v2\x0f.weir.v1.EnvVarR\tvariables\x12%\n" +
-	"\x0echecks_sources\x18\x02 \x01(\bR\rchecksSources\"G\n" +
+	"\x0echecks_sources\x18\x02 \x01(\bR\rchecksSources\x12'\n" +
+	"\x0freturns_changes\x18\x03 \x01(\bR\x0ereturnsChanges\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
 	"\x04size\x18\x02 \x01(\v2\x13.weir.v1.WindowSizeR\x04size\":\n" +
@@ -5677,7 +5763,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xa7\x05\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xe0\x05\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -5696,8 +5782,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vserver_wait\x18\r \x01(\v2\x13.weir.v1.ServerWaitR\n" +
 	"serverWait\x12@\n" +
 	"\x0fchanged_sources\x18\x0e \x01(\v2\x17.weir.v1.ChangedSourcesR\x0echangedSources\x12)\n" +
-	"\x10unchanged_caches\x18\x0f \x03(\tR\x0funchangedCachesB\x13\n" +
-	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"\x88\x01\n" +
+	"\x10unchanged_caches\x18\x0f \x03(\tR\x0funchangedCaches\x127\n" +
+	"\fstep_changes\x18\x10 \x01(\v2\x14.weir.v1.StepChangesR\vstepChangesB\x13\n" +
+	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"<\n" +
+	"\vStepChanges\x12\x19\n" +
+	"\bare_sent\x18\x01 \x01(\bR\aareSent\x12\x12\n" +
+	"\x04loss\x18\x02 \x01(\tR\x04loss\"\x88\x01\n" +
 	"\x0eChangedSources\x12,\n" +
 	"\x05files\x18\x01 \x03(\v2\x16.weir.v1.ChangedSourceR\x05files\x12\x1a\n" +
 	"\bunlisted\x18\x02 \x01(\rR\bunlisted\x12\x16\n" +
@@ -5788,7 +5878,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\xdd\x05\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\x8b\x06\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -5816,7 +5906,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rtakes_sharing\x18\x17 \x01(\bR\ftakesSharing\x12#\n" +
 	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\x12!\n" +
 	"\ftakes_donors\x18\x19 \x01(\bR\vtakesDonors\x12.\n" +
-	"\x13takes_sharing_rules\x18\x1a \x01(\bR\x11takesSharingRules\"\xe5\t\n" +
+	"\x13takes_sharing_rules\x18\x1a \x01(\bR\x11takesSharingRules\x12,\n" +
+	"\x12takes_step_changes\x18\x1b \x01(\bR\x10takesStepChanges\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -6054,7 +6145,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),            // 0: weir.v1.JobState
 	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
@@ -6090,36 +6181,37 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Label)(nil),            // 31: weir.v1.Label
 	(*GitContext)(nil),       // 32: weir.v1.GitContext
 	(*Outcome)(nil),          // 33: weir.v1.Outcome
-	(*ChangedSources)(nil),   // 34: weir.v1.ChangedSources
-	(*ChangedSource)(nil),    // 35: weir.v1.ChangedSource
-	(*ServerWait)(nil),       // 36: weir.v1.ServerWait
-	(*Usage)(nil),            // 37: weir.v1.Usage
-	(*Phase)(nil),            // 38: weir.v1.Phase
-	(*Attempt)(nil),          // 39: weir.v1.Attempt
-	(*Reservation)(nil),      // 40: weir.v1.Reservation
-	(*LogInfo)(nil),          // 41: weir.v1.LogInfo
-	(*Job)(nil),              // 42: weir.v1.Job
-	(*FirstError)(nil),       // 43: weir.v1.FirstError
-	(*Pool)(nil),             // 44: weir.v1.Pool
-	(*PoolConfig)(nil),       // 45: weir.v1.PoolConfig
-	(*Pause)(nil),            // 46: weir.v1.Pause
-	(*Worker)(nil),           // 47: weir.v1.Worker
-	(*WorkerDeliveries)(nil), // 48: weir.v1.WorkerDeliveries
-	(*WorkerDeath)(nil),      // 49: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),      // 50: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),    // 51: weir.v1.FailureStreak
-	(*WorkerResources)(nil),  // 52: weir.v1.WorkerResources
-	(*ClientIsolation)(nil),  // 53: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),   // 54: weir.v1.MissingFeature
-	(*Disk)(nil),             // 55: weir.v1.Disk
-	(*Revision)(nil),         // 56: weir.v1.Revision
-	(*Client)(nil),           // 57: weir.v1.Client
-	(*SharedJobs)(nil),       // 58: weir.v1.SharedJobs
-	(*ClientInPool)(nil),     // 59: weir.v1.ClientInPool
-	(*PrunedHint)(nil),       // 60: weir.v1.PrunedHint
-	(*Capability)(nil),       // 61: weir.v1.Capability
-	(*Artifacts)(nil),        // 62: weir.v1.Artifacts
-	(CacheSharing)(0),        // 63: weir.v1.CacheSharing
+	(*StepChanges)(nil),      // 34: weir.v1.StepChanges
+	(*ChangedSources)(nil),   // 35: weir.v1.ChangedSources
+	(*ChangedSource)(nil),    // 36: weir.v1.ChangedSource
+	(*ServerWait)(nil),       // 37: weir.v1.ServerWait
+	(*Usage)(nil),            // 38: weir.v1.Usage
+	(*Phase)(nil),            // 39: weir.v1.Phase
+	(*Attempt)(nil),          // 40: weir.v1.Attempt
+	(*Reservation)(nil),      // 41: weir.v1.Reservation
+	(*LogInfo)(nil),          // 42: weir.v1.LogInfo
+	(*Job)(nil),              // 43: weir.v1.Job
+	(*FirstError)(nil),       // 44: weir.v1.FirstError
+	(*Pool)(nil),             // 45: weir.v1.Pool
+	(*PoolConfig)(nil),       // 46: weir.v1.PoolConfig
+	(*Pause)(nil),            // 47: weir.v1.Pause
+	(*Worker)(nil),           // 48: weir.v1.Worker
+	(*WorkerDeliveries)(nil), // 49: weir.v1.WorkerDeliveries
+	(*WorkerDeath)(nil),      // 50: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),      // 51: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),    // 52: weir.v1.FailureStreak
+	(*WorkerResources)(nil),  // 53: weir.v1.WorkerResources
+	(*ClientIsolation)(nil),  // 54: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),   // 55: weir.v1.MissingFeature
+	(*Disk)(nil),             // 56: weir.v1.Disk
+	(*Revision)(nil),         // 57: weir.v1.Revision
+	(*Client)(nil),           // 58: weir.v1.Client
+	(*SharedJobs)(nil),       // 59: weir.v1.SharedJobs
+	(*ClientInPool)(nil),     // 60: weir.v1.ClientInPool
+	(*PrunedHint)(nil),       // 61: weir.v1.PrunedHint
+	(*Capability)(nil),       // 62: weir.v1.Capability
+	(*Artifacts)(nil),        // 63: weir.v1.Artifacts
+	(CacheSharing)(0),        // 64: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	25, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -6148,60 +6240,61 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	30, // 23: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	31, // 24: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
 	1,  // 25: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	38, // 26: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	37, // 27: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	39, // 26: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	38, // 27: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
 	4,  // 28: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
 	2,  // 29: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
 	3,  // 30: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	36, // 31: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
-	34, // 32: weir.v1.Outcome.changed_sources:type_name -> weir.v1.ChangedSources
-	35, // 33: weir.v1.ChangedSources.files:type_name -> weir.v1.ChangedSource
-	33, // 34: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	41, // 35: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	40, // 36: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	33, // 37: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	5,  // 38: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
-	10, // 39: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 40: weir.v1.Job.state:type_name -> weir.v1.JobState
-	33, // 41: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	39, // 42: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	23, // 43: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	62, // 44: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	19, // 45: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	21, // 46: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	8,  // 47: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	43, // 48: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	45, // 49: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	46, // 50: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	45, // 51: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	7,  // 52: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	7,  // 53: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	63, // 54: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	7,  // 55: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	6,  // 56: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	7,  // 57: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	7,  // 58: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	31, // 59: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	46, // 60: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	56, // 61: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	55, // 62: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	54, // 63: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	53, // 64: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	52, // 65: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	51, // 66: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	50, // 67: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	49, // 68: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	48, // 69: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
-	22, // 70: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	59, // 71: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	58, // 72: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	8,  // 73: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	9,  // 74: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	37, // 31: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	35, // 32: weir.v1.Outcome.changed_sources:type_name -> weir.v1.ChangedSources
+	34, // 33: weir.v1.Outcome.step_changes:type_name -> weir.v1.StepChanges
+	36, // 34: weir.v1.ChangedSources.files:type_name -> weir.v1.ChangedSource
+	33, // 35: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	42, // 36: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	41, // 37: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	33, // 38: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	5,  // 39: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
+	10, // 40: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 41: weir.v1.Job.state:type_name -> weir.v1.JobState
+	33, // 42: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	40, // 43: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	23, // 44: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	63, // 45: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	19, // 46: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	21, // 47: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	8,  // 48: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	44, // 49: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	46, // 50: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	47, // 51: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	46, // 52: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	7,  // 53: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	7,  // 54: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	64, // 55: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	7,  // 56: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	6,  // 57: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	7,  // 58: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	7,  // 59: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	31, // 60: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	47, // 61: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	57, // 62: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	56, // 63: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	55, // 64: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	54, // 65: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	53, // 66: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	52, // 67: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	51, // 68: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	50, // 69: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	49, // 70: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
+	22, // 71: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	60, // 72: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	59, // 73: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 74: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 75: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -6228,7 +6321,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
