@@ -55,6 +55,7 @@ type arrival struct {
 	name            string
 	isReplacement   bool // it replaces other content, from which outputs may have been built
 	isBackUnchanged bool // it returns with the same content and time, after commands that did not have it
+	isLateEdit      bool // it had the flag editedInCommand, so the user has not changed it since the last command
 }
 
 // isComparedByMake reports whether the order of a file's time matters.
@@ -190,6 +191,9 @@ func (u *Update) addFollowers(isRenewed map[*tree.File]bool) {
 	}
 	for _, f := range followers {
 		isRenewed[f] = true
+	}
+	if slices.ContainsFunc(u.arrivals, func(a arrival) bool { return a.isLateEdit && a.name == oldest.Name }) {
+		return
 	}
 	u.addNote("%q has changed but has an old time, so the sources that are newer count as changed too: %s",
 		oldest.Name, describeNames(followers[0].Name, len(followers)))
