@@ -4,7 +4,6 @@ package clustersim
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
 )
@@ -57,20 +56,21 @@ func TestScenarioCandidateCountsVotesOfOldMembers(t *testing.T) {
 	})
 }
 
-// dropHeartbeats drops the heartbeats and empty appends of an idle leader. It knows them by their size.
+// dropHeartbeats drops the heartbeats and empty appends of an idle leader. It knows them by their sizes,
+// which repeat, unlike those of a handshake that happens meanwhile.
 func (s *stage) dropHeartbeats(leader, to *machine) *activeFault {
-	var sizes []int
+	countBySize := map[int]int{}
 	isCall := func(p packet) bool { return p.from == leader.host && p.server == to.host }
 	stopLooking := s.net.drop(func(p packet) bool {
 		if isCall(p) && p.size > 0 {
-			sizes = append(sizes, p.size)
+			countBySize[p.size]++
 		}
 		return false
 	})
 	s.sleep(s.beats(0.5))
 	stopLooking()
 	return s.disturb("drop the heartbeats for "+to.name, &filter{
-		matches: func(p packet) bool { return isCall(p) && slices.Contains(sizes, p.size) }, drops: true,
+		matches: func(p packet) bool { return isCall(p) && countBySize[p.size] > 1 }, drops: true,
 	})
 }
 

@@ -277,7 +277,8 @@ func TestScenarioNodesOpenFewConnections(t *testing.T) {
 		})
 		s.sleep(time.Minute)
 		stopCounting()
-		s.require(slices.Max(slices.Collect(maps.Values(dials))) <= 12, "new connections in a minute: %v", dials)
+		const limit = 12 + 1 // a connection may fall on each end of the minute
+		s.require(slices.Max(slices.Collect(maps.Values(dials))) <= limit, "new connections in a minute: %v", dials)
 	})
 }
 

@@ -52,6 +52,7 @@ func TestPrepare(t *testing.T) {
 			w = w.withPrepare("cat web/f >>deps")
 			s := w.startPipedShell("shell")
 			s.expectLine("echo 1 >web/f; echo installed >deps", "")
+			s.awaitWriteBack("web/f", "1\n")
 			w.expect("weir exec -- cat deps", result{Out: "installed\n"})
 			s.expectEndWith("running prepare", "web/f")
 			w.expect("weir exec -- cat deps", result{Out: "installed\n1\n", Err: "prepare runs again"})
