@@ -1474,9 +1474,12 @@ type SharingRules struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the command that the workspace must have run, or 0. Without SharingRules, that is the one before
 	// Workspace.command.
-	Previous      uint64 `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`
-	IsHook        bool   `protobuf:"varint,2,opt,name=is_hook,json=isHook,proto3" json:"is_hook,omitempty"`    // a git hook runs the command
-	IsSpare       bool   `protobuf:"varint,3,opt,name=is_spare,json=isSpare,proto3" json:"is_spare,omitempty"` // the workspace is the tree's spare one
+	Previous uint64 `protobuf:"varint,1,opt,name=previous,proto3" json:"previous,omitempty"`
+	IsHook   bool   `protobuf:"varint,2,opt,name=is_hook,json=isHook,proto3" json:"is_hook,omitempty"`    // a git hook runs the command
+	IsSpare  bool   `protobuf:"varint,3,opt,name=is_spare,json=isSpare,proto3" json:"is_spare,omitempty"` // the workspace is the tree's spare one
+	// The command is a step of a CI job, and the workspace is that CI job's. The job needs JobSpec.ci_run. With previous, it
+	// runs in the workspace that the earlier steps have left, or fails. JobSpec.kept_on then names their worker.
+	IsStep        bool `protobuf:"varint,4,opt,name=is_step,json=isStep,proto3" json:"is_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1528,6 +1531,13 @@ func (x *SharingRules) GetIsHook() bool {
 func (x *SharingRules) GetIsSpare() bool {
 	if x != nil {
 		return x.IsSpare
+	}
+	return false
+}
+
+func (x *SharingRules) GetIsStep() bool {
+	if x != nil {
+		return x.IsStep
 	}
 	return false
 }
@@ -5661,11 +5671,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"hasPrompts\x12\x17\n" +
 	"\ais_live\x18\x17 \x01(\bR\x06isLive\x12\x16\n" +
 	"\x06shares\x18\x16 \x01(\x04R\x06shares\x12+\n" +
-	"\x05rules\x18\x18 \x01(\v2\x15.weir.v1.SharingRulesR\x05rules\"^\n" +
+	"\x05rules\x18\x18 \x01(\v2\x15.weir.v1.SharingRulesR\x05rules\"w\n" +
 	"\fSharingRules\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\x04R\bprevious\x12\x17\n" +
 	"\ais_hook\x18\x02 \x01(\bR\x06isHook\x12\x19\n" +
-	"\bis_spare\x18\x03 \x01(\bR\aisSpare\"\xc2\x01\n" +
+	"\bis_spare\x18\x03 \x01(\bR\aisSpare\x12\x17\n" +
+	"\ais_step\x18\x04 \x01(\bR\x06isStep\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
