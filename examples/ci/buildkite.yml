@@ -11,4 +11,4 @@ steps:
       WEIR_CAPABILITY=$$(buildkite-agent secret get WEIR_CAPABILITY)
       export WEIR_CAPABILITY
       # In a matrix, pass the entry with --env, --name and --cache-key, so that each entry has its own caches.
-      exec "$$tools/weir" run --ci auto --cancel-on-disconnect --cache-branch main -- make test
+      exec "$$tools/weir" run --cancel-on-disconnect -- make test

@@ -13,7 +13,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
       - id: weir
-        run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --artifact bin --require-artifacts -- make
+        run: exec weir run --cancel-on-disconnect --artifact bin --require-artifacts -- make
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
   test:
@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
-      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --input "$COMPILED" -- bin/app --self-test
+      - run: exec weir run --cancel-on-disconnect --input "$COMPILED" -- bin/app --self-test
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           COMPILED: ${{ needs.compile.outputs.job }}

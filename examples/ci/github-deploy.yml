@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup-weir
-      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main -- make test
+      - run: exec weir run --cancel-on-disconnect -- make test
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
       - id: proof
@@ -35,7 +35,7 @@ jobs:
       # Without --cancel-on-disconnect, a lost runner does not stop the deployment halfway.
       # The build reads the token from the file $WEIR_SECRETS/DEPLOY_TOKEN.
       - run: |
-          exec weir run --ci auto --at-most-once --cache-branch main --concurrency "deploy/$GITHUB_REPOSITORY=1" \
+          exec weir run --at-most-once --concurrency "deploy/$GITHUB_REPOSITORY=1" \
             --secret DEPLOY_TOKEN -- make deploy
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}

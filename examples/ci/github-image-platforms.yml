@@ -26,14 +26,14 @@ jobs:
           images: ${{ env.IMAGE }}
       - id: amd64
         run: |
-          exec weir run --ci auto --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images --platform linux/amd64 \
+          exec weir run --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images --platform linux/amd64 \
             --image-label "$LABELS" --push "$IMAGE:build-$GITHUB_RUN_ID-amd64" --secret "docker-config:$HOME/.docker/config.json"
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           LABELS: ${{ steps.meta.outputs.labels }}
       - id: arm64
         run: |
-          exec weir run --ci auto --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images-arm64 --platform linux/arm64 \
+          exec weir run --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images-arm64 --platform linux/arm64 \
             --image-label "$LABELS" --push "$IMAGE:build-$GITHUB_RUN_ID-arm64" --secret "docker-config:$HOME/.docker/config.json"
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}

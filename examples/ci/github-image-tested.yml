@@ -25,14 +25,14 @@ jobs:
           images: ${{ env.IMAGE }}
       - id: build
         run: |
-          exec weir run --ci auto --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images \
+          exec weir run --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images \
             --image-label "$LABELS" --push "$IMAGE:build-$GITHUB_RUN_ID" --secret "docker-config:$HOME/.docker/config.json"
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           LABELS: ${{ steps.meta.outputs.labels }}
       # This ignores the image's entrypoint and user. To test a server, use --image TOOLS --service "app=$IMAGE@$DIGEST".
       - run: |
-          exec weir run --ci auto --cancel-on-disconnect --cache= --prepare= --image "$IMAGE@$DIGEST" \
+          exec weir run --cancel-on-disconnect --cache= --prepare= --image "$IMAGE@$DIGEST" \
             --secret "docker-config:$HOME/.docker/config.json" -- sh -e test.sh
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}

@@ -25,7 +25,7 @@ jobs:
           images: ${{ env.IMAGE }}
       - id: build
         run: |
-          exec weir run --ci auto --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images \
+          exec weir run --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" --pool images \
             --image-label "$LABELS" --push "$TAGS" --secret "docker-config:$HOME/.docker/config.json"
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}

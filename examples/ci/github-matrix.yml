@@ -15,7 +15,7 @@ jobs:
       - uses: ./.github/actions/setup-weir
       # The build gets DB only through --env. With its own --cache-key, an entry keeps what it has compiled.
       - run: |
-          exec weir run --ci auto --cancel-on-disconnect --cache-branch main \
+          exec weir run --cancel-on-disconnect \
             --env "DB=$DB" --cache-key "$DB" --name "test $DB" -- make test
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}

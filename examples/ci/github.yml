@@ -21,7 +21,7 @@ jobs:
         with: # Only Gitea needs this. It may otherwise check out an older commit of a pull request.
           ref: ${{ endsWith(github.ref, '/head') && github.event.pull_request.head.sha || '' }}
       - uses: ./.github/actions/setup-weir
-      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main -- make test
+      - run: exec weir run --cancel-on-disconnect -- make test
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
       - id: proof

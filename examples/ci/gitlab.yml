@@ -2,6 +2,7 @@
 build:
   image: buildpack-deps:scm
   interruptible: true
+  dependencies: [] # the artifacts of earlier stages would be untracked files, which weir refuses
   script:
     - tools=$CI_PROJECT_DIR.weir # outside the checkout, which weir uploads
     - curl -fsSL --create-dirs -o "$tools/weir.tar.gz" "$WEIR_URL/weir_${WEIR_VERSION}_linux_amd64.tar.gz"
@@ -9,7 +10,7 @@ build:
     - tar -xzf "$tools/weir.tar.gz" -C "$tools" --strip-components 1
     - chmod 600 "$WEIR_CAPABILITY" # runners make files of type File readable for all users
     # The entries of a matrix have different names. With its own key, an entry never tests what another has compiled.
-    - exec "$tools/weir" run --ci auto --cancel-on-disconnect --cache-branch main --cache-key "$CI_JOB_NAME" -- make test
+    - exec "$tools/weir" run --cancel-on-disconnect --cache-key "$CI_JOB_NAME" -- make test
   artifacts:
     when: always
     paths: [reports]

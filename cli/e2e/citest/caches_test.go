@@ -100,6 +100,39 @@ func TestCacheClearFreesBranchCopiesWithoutAJob(t *testing.T) {
 	awaitCopies(0)
 }
 
+func TestCacheBranchDefault(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	other := w.commit(map[string]string{".weir.yaml": "pool: " + pool})
+	w.commit(nil)
+	r := w.newRunner()
+	r.setVariables("CI_DEFAULT_BRANCH=main", "CI_COMMIT_BRANCH=topic", "CI_COMMIT_SHA="+r.commit, "WEIR_POOL="+pool)
+	const (
+		gitLab  = "GITHUB_ACTIONS= GITLAB_CI=true "
+		jenkins = "GITHUB_ACTIONS= JENKINS_URL=x BUILD_TAG=7 BRANCH_NAME=topic "
+	)
+	submit := "weir submit --repo " + w.repositoryURL() + " --commit "
+	for command, onlyReads := range map[string]bool{
+		gitLab + "weir run":                              true,
+		gitLab + "CI_COMMIT_BRANCH=main weir run":        false,
+		gitLab + "weir run --cache-branch topic":         false,
+		gitLab + "weir run --ci none":                    false,
+		gitLab + "weir submit --upload .":                true,
+		gitLab + submit + r.commit:                       true,
+		gitLab + submit + r.commit + " --ci none":        false,
+		gitLab + submit + other:                          false,
+		gitLab + "CI_COMMIT_TAG=v1 " + submit + other:    false,
+		gitLab + "CI_COMMIT_TAG=v1 " + submit + r.commit: true,
+		jenkins + "weir run":                             false,
+		jenkins + "CHANGE_ID=7 weir run":                 true,
+	} {
+		if log := r.checkScript(command+" --detach --cache '~/.cache' -- true", 0); strings.Contains(log, "only reads") != onlyReads {
+			t.Errorf("%s: want that it only reads the caches to be %v:\n%s", command, onlyReads, log)
+		}
+	}
+	r.checkScript(gitLab+"weir run --detach --cache-key unused -- true", 0)
+}
+
 func TestCacheBranchRefusals(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})

@@ -46,7 +46,9 @@ func (w *world) commitCountingProject() {
 func (w *world) checkOnGitHub(script string, code int, want ...string) {
 	w.Helper()
 	const variables = "set -e; export GITHUB_ACTIONS=true GITHUB_EVENT_NAME=push GITHUB_OUTPUT=$PWD/../output GITHUB_REF="
-	w.newRunner().checkScript(variables+w.runGit("symbolic-ref", "HEAD")+"\n"+script, code, want...)
+	r := w.newRunner()
+	r.nameDefaultBranch()
+	r.checkScript(variables+w.runGit("symbolic-ref", "HEAD")+"\n"+script, code, want...)
 }
 
 func TestGuidesCcacheRecipeKeepsTheWorkOfAFailedPush(t *testing.T) {

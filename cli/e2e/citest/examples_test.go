@@ -24,7 +24,7 @@ func listGitLabSteps(r *runner) []step {
 	capability := filepath.Join(r.home, "capability")
 	writeFile(r.TB, capability, readFile(r.TB, r.Path("ci.cap"))) // readable for all, as runners make it
 	r.setVariables("GITLAB_CI=true", "CI_PROJECT_DIR="+r.checkout, "CI_JOB_NAME=build: [linux, 2]",
-		"CI_COMMIT_BRANCH="+r.branch, "CI_COMMIT_SHA="+r.commit, "WEIR_CAPABILITY="+capability)
+		"CI_DEFAULT_BRANCH=main", "CI_COMMIT_BRANCH="+r.branch, "CI_COMMIT_SHA="+r.commit, "WEIR_CAPABILITY="+capability)
 	return []step{{shell: "sh", script: strings.Join(file.Build.Script, "\n")}}
 }
 
@@ -34,7 +34,7 @@ func listBuildkiteSteps(r *runner) []step {
 	writeFile(r.TB, r.home+"/agent", "#!/bin/sh\ncase $1 in secret) cat "+r.Path("ci.cap")+";; annotate) cat >/dev/null;; esac\n")
 	r.Must(weirtest.CopyProgram(r.home+"/agent", r.home+"/buildkite-agent"))
 	r.setVariables("BUILDKITE=true", "BUILDKITE_BUILD_CHECKOUT_PATH="+r.checkout, "BUILDKITE_BRANCH="+r.branch,
-		"BUILDKITE_COMMIT=HEAD", "BUILDKITE_PULL_REQUEST=false")
+		"BUILDKITE_COMMIT=HEAD", "BUILDKITE_PULL_REQUEST=false", "BUILDKITE_PIPELINE_DEFAULT_BRANCH=main")
 	return []step{{shell: "bash", script: strings.ReplaceAll(file.Steps[0].Command, "$$", "$")}}
 }
 
@@ -46,7 +46,7 @@ func readJenkinsfile(r *runner) (install, own, fork step) {
 	for _, found := range jenkinsScript.FindAllStringSubmatch(readExample(r.TB, "Jenkinsfile"), -1) {
 		steps = append(steps, step{shell: "sh", script: strings.ReplaceAll(found[1], `\\`, `\`)})
 	}
-	r.setVariables("JENKINS_URL=https://ci.example.org/", "WORKSPACE_TMP="+r.checkout+"@tmp", "BRANCH_NAME="+r.branch,
+	r.setVariables("JENKINS_URL=https://ci.example.org/", "BUILD_TAG="+r.home, "WORKSPACE_TMP="+r.checkout+"@tmp", "BRANCH_NAME="+r.branch,
 		"GIT_URL="+r.repositoryURL(), "GIT_COMMIT="+r.commit, "WEIR_CAPABILITY="+r.Path("ci.cap"))
 	return steps[0], steps[1], steps[2]
 }

@@ -30,7 +30,7 @@ func checkFullPool(g *gitea) (err error) {
 		_, cancelErr := runWeir(append([]string{"job", "cancel"}, batch[1:]...)...)
 		err = errors.Join(err, cancelErr)
 	}()
-	w := workflow{repository: "full-pool", file: "github.yml", edits: []string{"--ci auto", "--ci auto --priority 10"}}
+	w := workflow{repository: "full-pool", file: "github.yml", edits: []string{"weir run ", "weir run --priority 10 "}}
 	if err := w.pushRepository(g); err != nil {
 		return err
 	}

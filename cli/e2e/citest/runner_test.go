@@ -149,6 +149,12 @@ func (r *runner) listActionSteps(text string, with, values map[string]string) (s
 	return steps
 }
 
+// nameDefaultBranch gives r an event of GitHub, in which main is the default branch.
+func (r *runner) nameDefaultBranch() {
+	writeFile(r.TB, r.home+"/push.json", `{"repository": {"default_branch": "main"}}`)
+	r.setVariables("GITHUB_EVENT_PATH=" + r.home + "/push.json")
+}
+
 // listExampleSteps makes r a runner of GitHub with a push, and returns the steps of a job in a workflow
 // of examples/ci. values are those of its expressions, as pairs.
 func (r *runner) listExampleSteps(workflow, job string, pairs ...string) (steps []step) {
@@ -158,6 +164,7 @@ func (r *runner) listExampleSteps(workflow, job string, pairs ...string) (steps 
 		Jobs map[string]struct{ Steps []actionStep }
 	}
 	r.Must(yaml.Unmarshal([]byte(readExample(r.TB, workflow)), &file))
+	r.nameDefaultBranch()
 	r.setVariables("GITHUB_ACTIONS=true", "GITHUB_EVENT_NAME=push", "GITHUB_REF=refs/heads/"+r.branch, "GITHUB_SHA="+r.commit,
 		"GITHUB_SERVER_URL="+r.serverURL, "GITHUB_REPOSITORY=team/app", "GITHUB_WORKFLOW="+file.Name, "GITHUB_JOB="+job, "GITHUB_RUN_ID=7",
 		"GITHUB_WORKSPACE="+r.checkout, "RUNNER_TEMP="+r.home, "GITHUB_PATH="+r.home+"/path", "GITHUB_OUTPUT="+r.home+"/output")

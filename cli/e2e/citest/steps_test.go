@@ -27,7 +27,7 @@ func TestStepFailsIfTrackedChangesDoNotComeBack(t *testing.T) {
 	check(`step --pass-exit-code -- sh -c 'echo new >gen'`, 255)
 	check(`step --at-most-once -- sh -c 'echo new >gen'`, 0, "::warning", "see that: gen")
 	check(`weir job wait "$(step --detach -- sh -c 'echo new >gen')"`, 0)
-	check(`weir run -- sh -c 'echo new >gen'`, 0)
+	check(`weir run --ci none -- sh -c 'echo new >gen'`, 0)
 
 	for _, script := range []string{
 		`step --artifact gen -- rm gen`,

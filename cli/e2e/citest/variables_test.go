@@ -23,11 +23,28 @@ func TestBuildKnowsItsRun(t *testing.T) {
 	r.checkScript("weir run --ci auto --secret TOKEN"+show, 0, usual)
 	r.checkScript("weir run --ci auto --env GITHUB_BASE_REF=own"+show, 0, "<"+r.commit+" own the-base >")
 	r.checkScript("weir run --ci auto --dry-run", 0, "  GITHUB_BASE_REF=main\n", "  TURBO_SCM_BASE=the-base\n")
-	r.checkScript("weir run"+show, 0, "<   >")
+	r.checkScript("weir run"+show, 0, usual, "::group::")
+	r.checkScript("weir run --ci none"+show, 0, "<   >")
+	r.checkScript("GITHUB_ACTIONS= CI=1 NX_BASE=base weir run -- sh -c 'echo \"<$NX_BASE>\"'", 0, "<>")
 	r.checkScript("weir exec"+show, 0, "<   >")
 
 	r.checkScript("weir run --ci auto --ci-step 1"+show, 0, usual)
 	r.checkScript("export TURBO_SCM_BASE=other; weir run --ci auto --ci-step 1"+show, 0, "this is the old result")
+}
+
+func TestLaterStepRequiresTests(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.commit(map[string]string{".weir.yaml": "pool: " + pool, "show": `echo "<$CTEST_NO_TESTS_ACTION>"`})
+	r := w.newRunner()
+	r.setVariables("RUNNER_TEMP=" + r.home)
+	r.checkScript("weir run --dry-run; weir run --cache out -- sh show", 0, "<>")
+	r.checkScript("weir run --cache out -- sh show", 0, "<error>") // it is still the same command for the cache
+	r.checkScript("weir run --env CTEST_NO_TESTS_ACTION=ignore -- sh show", 0, "<ignore>")
+	r.setVariables("GITHUB_JOB=next")
+	r.checkScript("weir run -- sh show", 0, "<>")
+	r.checkScript("weir run -- sh show", 0, "<error>")
+	r.checkScript("RUNNER_TEMP=$HOME/missing weir run -- sh show", 0, "<error>")
 }
 
 func TestCacheNoticesANamedVariable(t *testing.T) {

@@ -1,8 +1,11 @@
 package cistep
 
 import (
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestFindBranch(t *testing.T) {
@@ -17,6 +20,7 @@ func TestFindBranch(t *testing.T) {
 		"BRANCH_NAME=main CI_COMMIT_BRANCH=main": {},
 
 		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/heads/main GITHUB_SHA=" + hash: {Name: "main", Commit: hash},
+		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/tags/v1 GITHUB_SHA=" + hash:    {Commit: hash},
 
 		github + "GITHUB_EVENT_NAME=schedule GITHUB_REF=refs/heads/main":            main,
 		github + "GITHUB_EVENT_NAME=workflow_dispatch GITHUB_REF=refs/heads/a/b":    {Name: "a/b"},
@@ -46,6 +50,24 @@ func TestFindBranch(t *testing.T) {
 	} {
 		if got := FindBranch(lookUpIn(variables)); got != want {
 			t.Errorf("with %s, the branch is %+v, want %+v", variables, got, want)
+		}
+	}
+}
+
+func TestFindDefaultBranch(t *testing.T) {
+	t.Chdir(t.TempDir())
+	testenv.Must(t, os.WriteFile("event", []byte(`{"repository": {"default_branch": "trunk"}}`), 0o644))
+	const github = "GITHUB_ACTIONS=true GITHUB_REF=refs/heads/own "
+	for variables, want := range map[string]string{
+		github + "GITHUB_EVENT_NAME=push GITHUB_EVENT_PATH=event": "trunk",
+		github + "GITHUB_EVENT_NAME=push CI_DEFAULT_BRANCH=trunk": "",
+		github + "GITHUB_EVENT_NAME=schedule":                     "own",
+		"GITLAB_CI=true CI_DEFAULT_BRANCH=trunk":                  "trunk",
+		"BUILDKITE=true BUILDKITE_PIPELINE_DEFAULT_BRANCH=trunk":  "trunk",
+		"JENKINS_URL=x BRANCH_NAME=own CHANGE_TARGET=trunk":       "",
+	} {
+		if got := FindDefaultBranch(lookUpIn(variables)); got != want {
+			t.Errorf("with %s, the default branch is %q, want %q", variables, got, want)
 		}
 	}
 }

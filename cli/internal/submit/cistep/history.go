@@ -31,17 +31,18 @@ import (
 
 // A cache does not carry one step's outputs to the next: that step may run on another worker, and a merge queue's
 // copies are discarded. It would then test an older program, and pass. So in one CI job, a cache in the checkout
-// serves one command. The runner remembers the steps with such caches in a file, one line of JSON for each.
+// serves one command. The runner remembers its steps in a file, one line of JSON for each.
 
 // historyTimeout is how long the file of a CI job stays in the user's cache.
 const historyTimeout = 14 * 24 * time.Hour
 
 var isHistoryFile = owndir.Named(`weir-steps-[0-9a-f]{32}`)
 
-// History holds the steps of this CI job that have caches in the checkout. A nil History checks and records nothing.
+// History holds the steps of this CI job. A nil History checks and records nothing.
 type History struct {
-	file    string
-	earlier []stepRecord
+	file    string       // "" if it cannot be used
+	isLater bool         // the CI job has, or may have, an earlier step
+	earlier []stepRecord // those with caches in the checkout
 	own     stepRecord
 	spec    *pb.JobSpec
 }
@@ -53,15 +54,18 @@ type stepRecord struct {
 	Caches     map[string]string `json:"caches"` // the entries of JobSpec.caches, by their directories in the checkout
 }
 
-// OpenHistory reads the earlier steps for the working tree at treeRoot. It returns nil if spec has no cache in the
-// checkout, or if the CI system does not say which of its jobs this is.
+// OpenHistory reads the earlier steps for the working tree at treeRoot. It returns nil if the CI system does not
+// say which of its jobs this is. Only a step with a cache in the checkout is stopped by a file that cannot be used.
 func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare string) (*History, error) {
 	h := &History{own: describeStep(spec, prepare), spec: spec}
 	ciJob, dir := identifyCIJob(os.Getenv)
-	if len(h.own.Caches) == 0 || ciJob == "" {
+	if ciJob == "" {
 		return nil, nil
 	}
 	err := h.readFile(ctx, dir, ciJob, treeRoot)
+	if err != nil && len(h.own.Caches) == 0 {
+		return &History{isLater: true}, nil
+	}
 	if errors.Is(err, osfile.ErrTooLarge) {
 		return nil, fmt.Errorf("read which steps use the caches in the checkout: %w; delete it, and run the CI job again", err)
 	}
@@ -124,7 +128,10 @@ func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (er
 		if err := json.Unmarshal(line, &step); err != nil {
 			return fmt.Errorf("read %s: %w", h.file, err)
 		}
-		h.earlier = append(h.earlier, step)
+		h.isLater = true
+		if len(step.Caches) > 0 {
+			h.earlier = append(h.earlier, step)
+		}
 	}
 	return nil
 }
@@ -159,9 +166,12 @@ func makePrivateDir(dir string) error {
 	return nil
 }
 
+// MayHaveEarlierSteps reports whether an earlier step of this CI job has submitted a job, or the record of that is unreadable.
+func (h *History) MayHaveEarlierSteps() bool { return h != nil && h.isLater }
+
 // RecordJob adds this step, which has submitted a job.
 func (h *History) RecordJob(id uint64) error {
-	if h == nil {
+	if h == nil || h.file == "" {
 		return nil
 	}
 	h.own.Job = id
