@@ -60,6 +60,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"free disk space that a worker needs to start jobs", sizeOf(worker.MinFree), "`weir worker --min-free`"},
 		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(scheduler.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
+		{"logins of a rule, and of the cluster; values in a rule; issuers; keys of an issuer", fmt.Sprintf("%s, %s; %d; %d; %s",
+			number(fsm.MaxLoginsPerRule), number(fsm.MaxLogins), fsm.MaxTrustValues, fsm.MaxIssuers, sizeOf(fsm.MaxIssuerKeyBytes)), ""},
 		{"clients that share their jobs with one client", number(fsm.MaxSharedClients), ""},
 		{"GitHub's event file, the record of a CI job's steps, and `.git/weir-written`", sizeOf(osfile.MaxListBytes) + " each", ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},

@@ -22,7 +22,7 @@ import (
 
 // Main runs one command and returns its exit code.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	e := &cmdenv.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
+	e := &cmdenv.Env{Context: ctx, Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
 	defer e.FlushDaemonLog()
 	root := newRoot(e)
 	cmdline.CheckAllValues(root, stderr)

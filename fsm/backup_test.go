@@ -83,6 +83,8 @@ seeds:
 			wanted := old.State
 			if old.AtMostOnce {
 				wanted = pb.JobState_JOB_STATE_SETTLED
+			} else if old.AwaitsArtifacts() && !j.AwaitsArtifacts() { // its first report decides
+				wanted = j.State
 			}
 			if j.Running() || (j.State != wanted && (!old.Running() || old.AtMostOnce)) {
 				t.Errorf("seed %d: job %d was %v and is %v", seed, j.ID, old.State, j.State)

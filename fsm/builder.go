@@ -270,6 +270,9 @@ func (b *builder) finishState() (*State, error) {
 			return nil, err
 		}
 	}
+	if err := b.s.checkIssuers(); err != nil {
+		return nil, err
+	}
 	if err := b.s.checkJobFiles(); err != nil {
 		return nil, err
 	}

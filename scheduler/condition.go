@@ -54,6 +54,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	all = slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == statename.NodeLeader { // only the leader gives these cluster-wide warnings
 		all = append(all, staleBackupWarning(last, s.store.Now()), s.api.FailingAgentsWarning(), twinZonesWarning(s.recordedRoles()))
+		all = append(all, s.api.AccessWarnings()...)
 	}
 	st.Warnings = slices.DeleteFunc(all, func(w string) bool { return w == "" })
 	st.Warning = strings.Join(st.Warnings, "; ")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"time"
@@ -54,6 +55,8 @@ type Hooks struct {
 	Level  uint32                                     // the feature level of an older release that this node imitates; 0: its own
 	Wall   func() time.Time                           // this machine's wall clock
 	Now    func() time.Time                           // the clock that measures how long clients are away
+
+	IssuerTransport http.RoundTripper // fetches the keys of the issuers of identity tokens
 
 	HashEvery  time.Duration // interval of the state hashes that nodes compare
 	SweepEvery time.Duration // interval of the search for expired files
@@ -316,19 +319,22 @@ func (s *Server) wireAPI() {
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
 		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
-		Name:          s.cfg.Name,
-		Version:       s.cfg.Version,
-		Store:         s.store,
-		Leader:        s.leader,
-		Logs:          s.logs,
-		Files:         s.files,
-		Guard:         s.guard,
-		Forwarder:     forwarder,
-		Membership:    api.Membership(node, self{s}, s.pilot),
-		LeaseTTL:      timings.TTL,
-		Pins:          s.caPins,
-		Registerer:    s.registry,
-		Now:           s.hooks.Now,
+		Name:       s.cfg.Name,
+		Version:    s.cfg.Version,
+		Store:      s.store,
+		Leader:     s.leader,
+		Logs:       s.logs,
+		Files:      s.files,
+		Guard:      s.guard,
+		Forwarder:  forwarder,
+		Membership: api.Membership(node, self{s}, s.pilot),
+		LeaseTTL:   timings.TTL,
+		Pins:       s.caPins,
+		Registerer: s.registry,
+		Now:        s.hooks.Now,
+
+		IssuerTransport: s.hooks.IssuerTransport,
+
 		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, timelimit.Status.At(roundTrip)) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)

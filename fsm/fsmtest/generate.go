@@ -70,6 +70,9 @@ func NewGenerator(seed uint64) *Generator {
 		{3, g.stageSnapshot},
 		{1, g.restoreSnapshot},
 		{1, g.setFilesBudget},
+		{1, g.createRule},
+		{2, g.addLogin},
+		{1, g.setIssuer},
 	}
 	for _, m := range g.commands {
 		g.total += m.weight

@@ -19,10 +19,13 @@ func (c Capability) Save(path string) error {
 
 // Load reads a capability from a file, even if an editor has saved it with a byte order mark. It
 // refuses a file that other users can read. The file's group may read it, because secrets are often
-// mounted that way.
+// mounted that way. Anybody may read a public line.
 func Load(path string) (Capability, error) {
 	data, err := mtls.ReadSecret(path)
 	if err != nil {
+		if c, ok := loadPublic(path); ok {
+			return c, nil
+		}
 		return Capability{}, fmt.Errorf("load capability: %w", err)
 	}
 	c, err := Parse(trimLine(textfile.String(data)))
@@ -30,6 +33,16 @@ func Load(path string) (Capability, error) {
 		return Capability{}, fmt.Errorf("load %s: %w", path, err)
 	}
 	return c, nil
+}
+
+// loadPublic reads a public line from a regular file.
+func loadPublic(path string) (Capability, bool) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() > 4*MaxLength {
+		return Capability{}, false
+	}
+	data, _ := os.ReadFile(path) // without the data, Parse fails
+	c, err := Parse(trimLine(textfile.String(data)))
+	return c, err == nil && c.isPublic
 }
 
 // From reads a capability from text, which is either the capability itself or the name of a file

@@ -144,7 +144,7 @@ func (c *Client) transferWithNode(
 			err = status.Errorf(codes.DeadlineExceeded, "the transfer with the node at %s has made no progress for %v", n.addr, timeout)
 			timeout = min(2*timeout, maxStallTimeout)
 		}
-		err = c.pool.doubtRefusal(ctx, n, err)
+		err = c.recoverLogin(ctx, c.pool.doubtRefusal(ctx, n, err), begun)
 		if isRetryable(true, err) || isNodeFault(err) {
 			// Avoid a node that answers "busy" too: it may be cut off from the other nodes.
 			c.pool.avoidBulkNode(n)

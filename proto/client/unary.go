@@ -125,6 +125,7 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 		defer c.pool.watchForReplacement(ctx, n, func() { end(errNodeReplaced) })()
 	}
 	var header metadata.MD
+	sent := time.Now()
 	opts := append([]grpc.CallOption{grpc.Header(&header)}, call.opts...)
 	err = n.conn.Invoke(c.pool.outgoingContext(ctx), call.method, call.args, call.reply, opts...)
 	c.notices.reportStaleState(header)
@@ -135,6 +136,9 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 		err = status.Errorf(codes.Unavailable, "the node at %s is silent, and another one leads", n.addr)
 	}
 	err = c.pool.doubtRefusal(t.ctx, n, err)
+	if call.method != pb.AdminService_LogIn_FullMethodName {
+		err = c.recoverLogin(t.whole, err, sent)
+	}
 	if err != nil && canTryOtherNode(err) {
 		c.pool.deprioritizeNode(n)
 	}

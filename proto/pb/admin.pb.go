@@ -1234,12 +1234,15 @@ func (x *ListClientsReply) GetClients() []*Client {
 }
 
 type CreateCapabilityRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          CapabilityKind         `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"`
-	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	Pools         []string               `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
-	Note          string                 `protobuf:"bytes,4,opt,name=note,proto3" json:"note,omitempty"`
-	TokenSha256   []byte                 `protobuf:"bytes,5,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Kind        CapabilityKind         `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"`
+	Client      string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Pools       []string               `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
+	Note        string                 `protobuf:"bytes,4,opt,name=note,proto3" json:"note,omitempty"`
+	TokenSha256 []byte                 `protobuf:"bytes,5,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	// Makes a rule for logins, whose token opens nothing. A leader of 0.13.0 ignores the field, so check the reply.
+	Trust         *Trust `protobuf:"bytes,6,opt,name=trust,proto3" json:"trust,omitempty"`
+	IssuerKeys    []byte `protobuf:"bytes,7,opt,name=issuer_keys,json=issuerKeys,proto3" json:"issuer_keys,omitempty"` // a JSON Web Key Set; empty: the leader fetches the keys of a new issuer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,6 +1312,236 @@ func (x *CreateCapabilityRequest) GetTokenSha256() []byte {
 	return nil
 }
 
+func (x *CreateCapabilityRequest) GetTrust() *Trust {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+func (x *CreateCapabilityRequest) GetIssuerKeys() []byte {
+	if x != nil {
+		return x.IssuerKeys
+	}
+	return nil
+}
+
+type LogInRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	IdentityToken string                 `protobuf:"bytes,1,opt,name=identity_token,json=identityToken,proto3" json:"identity_token,omitempty"` // a JSON Web Token, which is never stored or logged
+	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`       // of the token that later calls carry; the same one renews the login
+	Client        string                 `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`                                    // the client of the token's earlier login: a login as any other is refused
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogInRequest) Reset() {
+	*x = LogInRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogInRequest) ProtoMessage() {}
+
+func (x *LogInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
+func (*LogInRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *LogInRequest) GetIdentityToken() string {
+	if x != nil {
+		return x.IdentityToken
+	}
+	return ""
+}
+
+func (x *LogInRequest) GetTokenSha256() []byte {
+	if x != nil {
+		return x.TokenSha256
+	}
+	return nil
+}
+
+func (x *LogInRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+type LogInReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Capability    string                 `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Who           string                 `protobuf:"bytes,3,opt,name=who,proto3" json:"who,omitempty"` // describes the identity, for people
+	ValidForMs    int64                  `protobuf:"varint,4,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogInReply) Reset() {
+	*x = LogInReply{}
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogInReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogInReply) ProtoMessage() {}
+
+func (x *LogInReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogInReply.ProtoReflect.Descriptor instead.
+func (*LogInReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *LogInReply) GetCapability() string {
+	if x != nil {
+		return x.Capability
+	}
+	return ""
+}
+
+func (x *LogInReply) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *LogInReply) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *LogInReply) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+type SetIssuerKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Keys          []byte                 `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"` // a JSON Web Key Set
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerKeysRequest) Reset() {
+	*x = SetIssuerKeysRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerKeysRequest) ProtoMessage() {}
+
+func (x *SetIssuerKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerKeysRequest.ProtoReflect.Descriptor instead.
+func (*SetIssuerKeysRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SetIssuerKeysRequest) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *SetIssuerKeysRequest) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type SetIssuerKeysReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuerKeysReply) Reset() {
+	*x = SetIssuerKeysReply{}
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuerKeysReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuerKeysReply) ProtoMessage() {}
+
+func (x *SetIssuerKeysReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuerKeysReply.ProtoReflect.Descriptor instead.
+func (*SetIssuerKeysReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
+}
+
 type ListCapabilitiesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revoked       bool                   `protobuf:"varint,1,opt,name=revoked,proto3" json:"revoked,omitempty"` // include revoked capabilities
@@ -1319,7 +1552,7 @@ type ListCapabilitiesRequest struct {
 
 func (x *ListCapabilitiesRequest) Reset() {
 	*x = ListCapabilitiesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1564,7 @@ func (x *ListCapabilitiesRequest) String() string {
 func (*ListCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1577,7 @@ func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListCapabilitiesRequest) GetRevoked() bool {
@@ -1364,13 +1597,15 @@ func (x *ListCapabilitiesRequest) GetStale() bool {
 type ListCapabilitiesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capabilities  []*Capability          `protobuf:"bytes,1,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
+	Issuers       []*Issuer              `protobuf:"bytes,2,rep,name=issuers,proto3" json:"issuers,omitempty"`   // without their keys
+	Audience      string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"` // of the identity tokens for this cluster; empty before its first rule
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListCapabilitiesReply) Reset() {
 	*x = ListCapabilitiesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1617,7 @@ func (x *ListCapabilitiesReply) String() string {
 func (*ListCapabilitiesReply) ProtoMessage() {}
 
 func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1630,7 @@ func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesReply.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListCapabilitiesReply) GetCapabilities() []*Capability {
@@ -1403,6 +1638,20 @@ func (x *ListCapabilitiesReply) GetCapabilities() []*Capability {
 		return x.Capabilities
 	}
 	return nil
+}
+
+func (x *ListCapabilitiesReply) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+func (x *ListCapabilitiesReply) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
 }
 
 type RevokeCapabilityRequest struct {
@@ -1414,7 +1663,7 @@ type RevokeCapabilityRequest struct {
 
 func (x *RevokeCapabilityRequest) Reset() {
 	*x = RevokeCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1426,7 +1675,7 @@ func (x *RevokeCapabilityRequest) String() string {
 func (*RevokeCapabilityRequest) ProtoMessage() {}
 
 func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1439,7 +1688,7 @@ func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RevokeCapabilityRequest) GetId() string {
@@ -1458,7 +1707,7 @@ type RevokeCapabilityReply struct {
 
 func (x *RevokeCapabilityReply) Reset() {
 	*x = RevokeCapabilityReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1719,7 @@ func (x *RevokeCapabilityReply) String() string {
 func (*RevokeCapabilityReply) ProtoMessage() {}
 
 func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1732,7 @@ func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityReply.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RevokeCapabilityReply) GetCapability() *Capability {
@@ -1504,7 +1753,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1765,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1778,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListWorkersRequest) GetPool() string {
@@ -1562,7 +1811,7 @@ type ListWorkersReply struct {
 
 func (x *ListWorkersReply) Reset() {
 	*x = ListWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1823,7 @@ func (x *ListWorkersReply) String() string {
 func (*ListWorkersReply) ProtoMessage() {}
 
 func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1836,7 @@ func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersReply.ProtoReflect.Descriptor instead.
 func (*ListWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListWorkersReply) GetWorkers() []*Worker {
@@ -1607,7 +1856,7 @@ type ForgetWorkerRequest struct {
 
 func (x *ForgetWorkerRequest) Reset() {
 	*x = ForgetWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1868,7 @@ func (x *ForgetWorkerRequest) String() string {
 func (*ForgetWorkerRequest) ProtoMessage() {}
 
 func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1881,7 @@ func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForgetWorkerRequest) GetPool() string {
@@ -1657,7 +1906,7 @@ type ForgetWorkerReply struct {
 
 func (x *ForgetWorkerReply) Reset() {
 	*x = ForgetWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1918,7 @@ func (x *ForgetWorkerReply) String() string {
 func (*ForgetWorkerReply) ProtoMessage() {}
 
 func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1931,7 @@ func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerReply.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 type PauseWorkersRequest struct {
@@ -1699,7 +1948,7 @@ type PauseWorkersRequest struct {
 
 func (x *PauseWorkersRequest) Reset() {
 	*x = PauseWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1960,7 @@ func (x *PauseWorkersRequest) String() string {
 func (*PauseWorkersRequest) ProtoMessage() {}
 
 func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1973,7 @@ func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersRequest.ProtoReflect.Descriptor instead.
 func (*PauseWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PauseWorkersRequest) GetPool() string {
@@ -1778,7 +2027,7 @@ type PauseWorkersReply struct {
 
 func (x *PauseWorkersReply) Reset() {
 	*x = PauseWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +2039,7 @@ func (x *PauseWorkersReply) String() string {
 func (*PauseWorkersReply) ProtoMessage() {}
 
 func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +2052,7 @@ func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersReply.ProtoReflect.Descriptor instead.
 func (*PauseWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PauseWorkersReply) GetWorkers() []string {
@@ -1823,7 +2072,7 @@ type ShowPoolRequest struct {
 
 func (x *ShowPoolRequest) Reset() {
 	*x = ShowPoolRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +2084,7 @@ func (x *ShowPoolRequest) String() string {
 func (*ShowPoolRequest) ProtoMessage() {}
 
 func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +2097,7 @@ func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowPoolRequest.ProtoReflect.Descriptor instead.
 func (*ShowPoolRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShowPoolRequest) GetName() string {
@@ -1878,7 +2127,7 @@ type PoolView struct {
 
 func (x *PoolView) Reset() {
 	*x = PoolView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +2139,7 @@ func (x *PoolView) String() string {
 func (*PoolView) ProtoMessage() {}
 
 func (x *PoolView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +2152,7 @@ func (x *PoolView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolView.ProtoReflect.Descriptor instead.
 func (*PoolView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PoolView) GetPool() *Pool {
@@ -1957,7 +2206,7 @@ type JobView struct {
 
 func (x *JobView) Reset() {
 	*x = JobView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2218,7 @@ func (x *JobView) String() string {
 func (*JobView) ProtoMessage() {}
 
 func (x *JobView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2231,7 @@ func (x *JobView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobView.ProtoReflect.Descriptor instead.
 func (*JobView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *JobView) GetJob() uint64 {
@@ -2090,7 +2339,7 @@ type WorkerView struct {
 
 func (x *WorkerView) Reset() {
 	*x = WorkerView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2351,7 @@ func (x *WorkerView) String() string {
 func (*WorkerView) ProtoMessage() {}
 
 func (x *WorkerView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2364,7 @@ func (x *WorkerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerView.ProtoReflect.Descriptor instead.
 func (*WorkerView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WorkerView) GetWorker() *Worker {
@@ -2178,7 +2427,7 @@ type ShareView struct {
 
 func (x *ShareView) Reset() {
 	*x = ShareView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2439,7 @@ func (x *ShareView) String() string {
 func (*ShareView) ProtoMessage() {}
 
 func (x *ShareView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2452,7 @@ func (x *ShareView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareView.ProtoReflect.Descriptor instead.
 func (*ShareView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ShareView) GetClient() string {
@@ -2273,7 +2522,7 @@ type ShowWorkerRequest struct {
 
 func (x *ShowWorkerRequest) Reset() {
 	*x = ShowWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2534,7 @@ func (x *ShowWorkerRequest) String() string {
 func (*ShowWorkerRequest) ProtoMessage() {}
 
 func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2547,7 @@ func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ShowWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ShowWorkerRequest) GetPool() string {
@@ -2336,7 +2585,7 @@ type EvictJobsRequest struct {
 
 func (x *EvictJobsRequest) Reset() {
 	*x = EvictJobsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2597,7 @@ func (x *EvictJobsRequest) String() string {
 func (*EvictJobsRequest) ProtoMessage() {}
 
 func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2610,7 @@ func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsRequest.ProtoReflect.Descriptor instead.
 func (*EvictJobsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EvictJobsRequest) GetPool() string {
@@ -2409,7 +2658,7 @@ type EvictJobsReply struct {
 
 func (x *EvictJobsReply) Reset() {
 	*x = EvictJobsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2670,7 @@ func (x *EvictJobsReply) String() string {
 func (*EvictJobsReply) ProtoMessage() {}
 
 func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2683,7 @@ func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsReply.ProtoReflect.Descriptor instead.
 func (*EvictJobsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EvictJobsReply) GetJobs() []uint64 {
@@ -2483,7 +2732,7 @@ type UpdateWorkerRequest struct {
 
 func (x *UpdateWorkerRequest) Reset() {
 	*x = UpdateWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2744,7 @@ func (x *UpdateWorkerRequest) String() string {
 func (*UpdateWorkerRequest) ProtoMessage() {}
 
 func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2757,7 @@ func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpdateWorkerRequest) GetPool() string {
@@ -2541,7 +2790,7 @@ type UpdateWorkerReply struct {
 
 func (x *UpdateWorkerReply) Reset() {
 	*x = UpdateWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2802,7 @@ func (x *UpdateWorkerReply) String() string {
 func (*UpdateWorkerReply) ProtoMessage() {}
 
 func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2815,7 @@ func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerReply.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UpdateWorkerReply) GetOver() bool {
@@ -2584,7 +2833,7 @@ type SetTimeRequest struct {
 
 func (x *SetTimeRequest) Reset() {
 	*x = SetTimeRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2845,7 @@ func (x *SetTimeRequest) String() string {
 func (*SetTimeRequest) ProtoMessage() {}
 
 func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2858,7 @@ func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeRequest.ProtoReflect.Descriptor instead.
 func (*SetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 type SetTimeReply struct {
@@ -2622,7 +2871,7 @@ type SetTimeReply struct {
 
 func (x *SetTimeReply) Reset() {
 	*x = SetTimeReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +2883,7 @@ func (x *SetTimeReply) String() string {
 func (*SetTimeReply) ProtoMessage() {}
 
 func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +2896,7 @@ func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeReply.ProtoReflect.Descriptor instead.
 func (*SetTimeReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetTimeReply) GetNowMs() int64 {
@@ -2672,7 +2921,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2933,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2946,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type ClusterSettings struct {
@@ -2709,7 +2958,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2970,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2983,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ClusterSettings) GetWebUrl() string {
@@ -2753,7 +3002,7 @@ type ChangeSettingsRequest struct {
 
 func (x *ChangeSettingsRequest) Reset() {
 	*x = ChangeSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +3014,7 @@ func (x *ChangeSettingsRequest) String() string {
 func (*ChangeSettingsRequest) ProtoMessage() {}
 
 func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +3027,7 @@ func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ChangeSettingsRequest) GetWebUrl() string {
@@ -2801,7 +3050,7 @@ type ListChangesRequest struct {
 
 func (x *ListChangesRequest) Reset() {
 	*x = ListChangesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[49]
+	mi := &file_weir_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +3062,7 @@ func (x *ListChangesRequest) String() string {
 func (*ListChangesRequest) ProtoMessage() {}
 
 func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[49]
+	mi := &file_weir_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +3075,7 @@ func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesRequest.ProtoReflect.Descriptor instead.
 func (*ListChangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListChangesRequest) GetAfter() uint64 {
@@ -2875,7 +3124,7 @@ type ListChangesReply struct {
 
 func (x *ListChangesReply) Reset() {
 	*x = ListChangesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[50]
+	mi := &file_weir_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3136,7 @@ func (x *ListChangesReply) String() string {
 func (*ListChangesReply) ProtoMessage() {}
 
 func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[50]
+	mi := &file_weir_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3149,7 @@ func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesReply.ProtoReflect.Descriptor instead.
 func (*ListChangesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListChangesReply) GetChanges() []*Change {
@@ -3009,18 +3258,40 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x12ListClientsRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"=\n" +
 	"\x10ListClientsReply\x12)\n" +
-	"\aclients\x18\x01 \x03(\v2\x0f.weir.v1.ClientR\aclients\"\xab\x01\n" +
+	"\aclients\x18\x01 \x03(\v2\x0f.weir.v1.ClientR\aclients\"\xf2\x01\n" +
 	"\x17CreateCapabilityRequest\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.weir.v1.CapabilityKindR\x04kind\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x14\n" +
 	"\x05pools\x18\x03 \x03(\tR\x05pools\x12\x12\n" +
 	"\x04note\x18\x04 \x01(\tR\x04note\x12!\n" +
-	"\ftoken_sha256\x18\x05 \x01(\fR\vtokenSha256\"I\n" +
+	"\ftoken_sha256\x18\x05 \x01(\fR\vtokenSha256\x12$\n" +
+	"\x05trust\x18\x06 \x01(\v2\x0e.weir.v1.TrustR\x05trust\x12\x1f\n" +
+	"\vissuer_keys\x18\a \x01(\fR\n" +
+	"issuerKeys\"p\n" +
+	"\fLogInRequest\x12%\n" +
+	"\x0eidentity_token\x18\x01 \x01(\tR\ridentityToken\x12!\n" +
+	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12\x16\n" +
+	"\x06client\x18\x03 \x01(\tR\x06client\"x\n" +
+	"\n" +
+	"LogInReply\x12\x1e\n" +
+	"\n" +
+	"capability\x18\x01 \x01(\tR\n" +
+	"capability\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x10\n" +
+	"\x03who\x18\x03 \x01(\tR\x03who\x12 \n" +
+	"\fvalid_for_ms\x18\x04 \x01(\x03R\n" +
+	"validForMs\"B\n" +
+	"\x14SetIssuerKeysRequest\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\fR\x04keys\"\x14\n" +
+	"\x12SetIssuerKeysReply\"I\n" +
 	"\x17ListCapabilitiesRequest\x12\x18\n" +
 	"\arevoked\x18\x01 \x01(\bR\arevoked\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"P\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x97\x01\n" +
 	"\x15ListCapabilitiesReply\x127\n" +
-	"\fcapabilities\x18\x01 \x03(\v2\x13.weir.v1.CapabilityR\fcapabilities\")\n" +
+	"\fcapabilities\x18\x01 \x03(\v2\x13.weir.v1.CapabilityR\fcapabilities\x12)\n" +
+	"\aissuers\x18\x02 \x03(\v2\x0f.weir.v1.IssuerR\aissuers\x12\x1a\n" +
+	"\baudience\x18\x03 \x01(\tR\baudience\")\n" +
 	"\x17RevokeCapabilityRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"L\n" +
 	"\x15RevokeCapabilityReply\x123\n" +
@@ -3135,7 +3406,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x0f.weir.v1.ChangeR\achanges\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\x04R\tnextAfter\x12\x1c\n" +
-	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xff\x0f\n" +
+	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\x81\x11\n" +
 	"\fAdminService\x12>\n" +
 	"\tAdminInit\x12\x19.weir.v1.AdminInitRequest\x1a\x16.weir.v1.NewCapability\x12B\n" +
 	"\n" +
@@ -3159,7 +3430,9 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\vListClients\x12\x1b.weir.v1.ListClientsRequest\x1a\x19.weir.v1.ListClientsReply\x12L\n" +
 	"\x10CreateCapability\x12 .weir.v1.CreateCapabilityRequest\x1a\x16.weir.v1.NewCapability\x12T\n" +
 	"\x10ListCapabilities\x12 .weir.v1.ListCapabilitiesRequest\x1a\x1e.weir.v1.ListCapabilitiesReply\x12T\n" +
-	"\x10RevokeCapability\x12 .weir.v1.RevokeCapabilityRequest\x1a\x1e.weir.v1.RevokeCapabilityReply\x12E\n" +
+	"\x10RevokeCapability\x12 .weir.v1.RevokeCapabilityRequest\x1a\x1e.weir.v1.RevokeCapabilityReply\x123\n" +
+	"\x05LogIn\x12\x15.weir.v1.LogInRequest\x1a\x13.weir.v1.LogInReply\x12K\n" +
+	"\rSetIssuerKeys\x12\x1d.weir.v1.SetIssuerKeysRequest\x1a\x1b.weir.v1.SetIssuerKeysReply\x12E\n" +
 	"\vListWorkers\x12\x1b.weir.v1.ListWorkersRequest\x1a\x19.weir.v1.ListWorkersReply\x12=\n" +
 	"\n" +
 	"ShowWorker\x12\x1a.weir.v1.ShowWorkerRequest\x1a\x13.weir.v1.WorkerView\x12H\n" +
@@ -3184,7 +3457,7 @@ func file_weir_v1_admin_proto_rawDescGZIP() []byte {
 	return file_weir_v1_admin_proto_rawDescData
 }
 
-var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_weir_v1_admin_proto_goTypes = []any{
 	(*AdminInitRequest)(nil),        // 0: weir.v1.AdminInitRequest
 	(*NewCapability)(nil),           // 1: weir.v1.NewCapability
@@ -3210,129 +3483,141 @@ var file_weir_v1_admin_proto_goTypes = []any{
 	(*ListClientsRequest)(nil),      // 21: weir.v1.ListClientsRequest
 	(*ListClientsReply)(nil),        // 22: weir.v1.ListClientsReply
 	(*CreateCapabilityRequest)(nil), // 23: weir.v1.CreateCapabilityRequest
-	(*ListCapabilitiesRequest)(nil), // 24: weir.v1.ListCapabilitiesRequest
-	(*ListCapabilitiesReply)(nil),   // 25: weir.v1.ListCapabilitiesReply
-	(*RevokeCapabilityRequest)(nil), // 26: weir.v1.RevokeCapabilityRequest
-	(*RevokeCapabilityReply)(nil),   // 27: weir.v1.RevokeCapabilityReply
-	(*ListWorkersRequest)(nil),      // 28: weir.v1.ListWorkersRequest
-	(*ListWorkersReply)(nil),        // 29: weir.v1.ListWorkersReply
-	(*ForgetWorkerRequest)(nil),     // 30: weir.v1.ForgetWorkerRequest
-	(*ForgetWorkerReply)(nil),       // 31: weir.v1.ForgetWorkerReply
-	(*PauseWorkersRequest)(nil),     // 32: weir.v1.PauseWorkersRequest
-	(*PauseWorkersReply)(nil),       // 33: weir.v1.PauseWorkersReply
-	(*ShowPoolRequest)(nil),         // 34: weir.v1.ShowPoolRequest
-	(*PoolView)(nil),                // 35: weir.v1.PoolView
-	(*JobView)(nil),                 // 36: weir.v1.JobView
-	(*WorkerView)(nil),              // 37: weir.v1.WorkerView
-	(*ShareView)(nil),               // 38: weir.v1.ShareView
-	(*ShowWorkerRequest)(nil),       // 39: weir.v1.ShowWorkerRequest
-	(*EvictJobsRequest)(nil),        // 40: weir.v1.EvictJobsRequest
-	(*EvictJobsReply)(nil),          // 41: weir.v1.EvictJobsReply
-	(*UpdateWorkerRequest)(nil),     // 42: weir.v1.UpdateWorkerRequest
-	(*UpdateWorkerReply)(nil),       // 43: weir.v1.UpdateWorkerReply
-	(*SetTimeRequest)(nil),          // 44: weir.v1.SetTimeRequest
-	(*SetTimeReply)(nil),            // 45: weir.v1.SetTimeReply
-	(*GetSettingsRequest)(nil),      // 46: weir.v1.GetSettingsRequest
-	(*ClusterSettings)(nil),         // 47: weir.v1.ClusterSettings
-	(*ChangeSettingsRequest)(nil),   // 48: weir.v1.ChangeSettingsRequest
-	(*ListChangesRequest)(nil),      // 49: weir.v1.ListChangesRequest
-	(*ListChangesReply)(nil),        // 50: weir.v1.ListChangesReply
-	(*Capability)(nil),              // 51: weir.v1.Capability
-	(*PoolConfig)(nil),              // 52: weir.v1.PoolConfig
-	(*Pool)(nil),                    // 53: weir.v1.Pool
-	(JobAccess)(0),                  // 54: weir.v1.JobAccess
-	(*Client)(nil),                  // 55: weir.v1.Client
-	(CapabilityKind)(0),             // 56: weir.v1.CapabilityKind
-	(*Worker)(nil),                  // 57: weir.v1.Worker
-	(*Change)(nil),                  // 58: weir.v1.Change
+	(*LogInRequest)(nil),            // 24: weir.v1.LogInRequest
+	(*LogInReply)(nil),              // 25: weir.v1.LogInReply
+	(*SetIssuerKeysRequest)(nil),    // 26: weir.v1.SetIssuerKeysRequest
+	(*SetIssuerKeysReply)(nil),      // 27: weir.v1.SetIssuerKeysReply
+	(*ListCapabilitiesRequest)(nil), // 28: weir.v1.ListCapabilitiesRequest
+	(*ListCapabilitiesReply)(nil),   // 29: weir.v1.ListCapabilitiesReply
+	(*RevokeCapabilityRequest)(nil), // 30: weir.v1.RevokeCapabilityRequest
+	(*RevokeCapabilityReply)(nil),   // 31: weir.v1.RevokeCapabilityReply
+	(*ListWorkersRequest)(nil),      // 32: weir.v1.ListWorkersRequest
+	(*ListWorkersReply)(nil),        // 33: weir.v1.ListWorkersReply
+	(*ForgetWorkerRequest)(nil),     // 34: weir.v1.ForgetWorkerRequest
+	(*ForgetWorkerReply)(nil),       // 35: weir.v1.ForgetWorkerReply
+	(*PauseWorkersRequest)(nil),     // 36: weir.v1.PauseWorkersRequest
+	(*PauseWorkersReply)(nil),       // 37: weir.v1.PauseWorkersReply
+	(*ShowPoolRequest)(nil),         // 38: weir.v1.ShowPoolRequest
+	(*PoolView)(nil),                // 39: weir.v1.PoolView
+	(*JobView)(nil),                 // 40: weir.v1.JobView
+	(*WorkerView)(nil),              // 41: weir.v1.WorkerView
+	(*ShareView)(nil),               // 42: weir.v1.ShareView
+	(*ShowWorkerRequest)(nil),       // 43: weir.v1.ShowWorkerRequest
+	(*EvictJobsRequest)(nil),        // 44: weir.v1.EvictJobsRequest
+	(*EvictJobsReply)(nil),          // 45: weir.v1.EvictJobsReply
+	(*UpdateWorkerRequest)(nil),     // 46: weir.v1.UpdateWorkerRequest
+	(*UpdateWorkerReply)(nil),       // 47: weir.v1.UpdateWorkerReply
+	(*SetTimeRequest)(nil),          // 48: weir.v1.SetTimeRequest
+	(*SetTimeReply)(nil),            // 49: weir.v1.SetTimeReply
+	(*GetSettingsRequest)(nil),      // 50: weir.v1.GetSettingsRequest
+	(*ClusterSettings)(nil),         // 51: weir.v1.ClusterSettings
+	(*ChangeSettingsRequest)(nil),   // 52: weir.v1.ChangeSettingsRequest
+	(*ListChangesRequest)(nil),      // 53: weir.v1.ListChangesRequest
+	(*ListChangesReply)(nil),        // 54: weir.v1.ListChangesReply
+	(*Capability)(nil),              // 55: weir.v1.Capability
+	(*PoolConfig)(nil),              // 56: weir.v1.PoolConfig
+	(*Pool)(nil),                    // 57: weir.v1.Pool
+	(JobAccess)(0),                  // 58: weir.v1.JobAccess
+	(*Client)(nil),                  // 59: weir.v1.Client
+	(CapabilityKind)(0),             // 60: weir.v1.CapabilityKind
+	(*Trust)(nil),                   // 61: weir.v1.Trust
+	(*Issuer)(nil),                  // 62: weir.v1.Issuer
+	(*Worker)(nil),                  // 63: weir.v1.Worker
+	(*Change)(nil),                  // 64: weir.v1.Change
 }
 var file_weir_v1_admin_proto_depIdxs = []int32{
-	51, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
-	52, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	53, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
+	55, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
+	56, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	57, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
 	1,  // 3: weir.v1.CreatePoolReply.worker:type_name -> weir.v1.NewCapability
-	52, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	53, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
-	54, // 6: weir.v1.ShareJobsRequest.access:type_name -> weir.v1.JobAccess
-	55, // 7: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
-	56, // 8: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
-	51, // 9: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
-	51, // 10: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
-	57, // 11: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
-	53, // 12: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
-	36, // 13: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
-	37, // 14: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
-	38, // 15: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
-	57, // 16: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
-	36, // 17: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
-	36, // 18: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
-	36, // 19: weir.v1.WorkerView.awaiting_artifacts:type_name -> weir.v1.JobView
-	58, // 20: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
-	0,  // 21: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
-	2,  // 22: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
-	4,  // 23: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
-	5,  // 24: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
-	7,  // 25: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
-	9,  // 26: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
-	34, // 27: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
-	10, // 28: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
-	18, // 29: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
-	19, // 30: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
-	17, // 31: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
-	11, // 32: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
-	12, // 33: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
-	16, // 34: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
-	13, // 35: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
-	14, // 36: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
-	21, // 37: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
-	23, // 38: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
-	24, // 39: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
-	26, // 40: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
-	28, // 41: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
-	39, // 42: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
-	30, // 43: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
-	32, // 44: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
-	40, // 45: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
-	42, // 46: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
-	44, // 47: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
-	46, // 48: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
-	48, // 49: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
-	49, // 50: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
-	1,  // 51: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
-	3,  // 52: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
-	53, // 53: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
-	6,  // 54: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
-	8,  // 55: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
-	53, // 56: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
-	35, // 57: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
-	53, // 58: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
-	1,  // 59: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
-	20, // 60: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
-	55, // 61: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
-	55, // 62: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
-	55, // 63: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
-	55, // 64: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
-	55, // 65: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
-	15, // 66: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
-	22, // 67: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
-	1,  // 68: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
-	25, // 69: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
-	27, // 70: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
-	29, // 71: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
-	37, // 72: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
-	31, // 73: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
-	33, // 74: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
-	41, // 75: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
-	43, // 76: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
-	45, // 77: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
-	47, // 78: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
-	47, // 79: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
-	50, // 80: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
-	51, // [51:81] is the sub-list for method output_type
-	21, // [21:51] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	56, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	57, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
+	58, // 6: weir.v1.ShareJobsRequest.access:type_name -> weir.v1.JobAccess
+	59, // 7: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
+	60, // 8: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
+	61, // 9: weir.v1.CreateCapabilityRequest.trust:type_name -> weir.v1.Trust
+	55, // 10: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
+	62, // 11: weir.v1.ListCapabilitiesReply.issuers:type_name -> weir.v1.Issuer
+	55, // 12: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
+	63, // 13: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
+	57, // 14: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
+	40, // 15: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
+	41, // 16: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
+	42, // 17: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
+	63, // 18: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
+	40, // 19: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
+	40, // 20: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
+	40, // 21: weir.v1.WorkerView.awaiting_artifacts:type_name -> weir.v1.JobView
+	64, // 22: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
+	0,  // 23: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
+	2,  // 24: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
+	4,  // 25: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
+	5,  // 26: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
+	7,  // 27: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
+	9,  // 28: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
+	38, // 29: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
+	10, // 30: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
+	18, // 31: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
+	19, // 32: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
+	17, // 33: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
+	11, // 34: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
+	12, // 35: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
+	16, // 36: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
+	13, // 37: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
+	14, // 38: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
+	21, // 39: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
+	23, // 40: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
+	28, // 41: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
+	30, // 42: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
+	24, // 43: weir.v1.AdminService.LogIn:input_type -> weir.v1.LogInRequest
+	26, // 44: weir.v1.AdminService.SetIssuerKeys:input_type -> weir.v1.SetIssuerKeysRequest
+	32, // 45: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
+	43, // 46: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
+	34, // 47: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
+	36, // 48: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
+	44, // 49: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
+	46, // 50: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
+	48, // 51: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
+	50, // 52: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
+	52, // 53: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
+	53, // 54: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
+	1,  // 55: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
+	3,  // 56: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
+	57, // 57: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
+	6,  // 58: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
+	8,  // 59: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
+	57, // 60: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
+	39, // 61: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
+	57, // 62: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
+	1,  // 63: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
+	20, // 64: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
+	59, // 65: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
+	59, // 66: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
+	59, // 67: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
+	59, // 68: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
+	59, // 69: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
+	15, // 70: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
+	22, // 71: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
+	1,  // 72: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
+	29, // 73: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
+	31, // 74: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
+	25, // 75: weir.v1.AdminService.LogIn:output_type -> weir.v1.LogInReply
+	27, // 76: weir.v1.AdminService.SetIssuerKeys:output_type -> weir.v1.SetIssuerKeysReply
+	33, // 77: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
+	41, // 78: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
+	35, // 79: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
+	37, // 80: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
+	45, // 81: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
+	47, // 82: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
+	49, // 83: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
+	51, // 84: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
+	51, // 85: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
+	54, // 86: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
+	55, // [55:87] is the sub-list for method output_type
+	23, // [23:55] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_admin_proto_init() }
@@ -3344,14 +3629,14 @@ func file_weir_v1_admin_proto_init() {
 	file_weir_v1_job_proto_init()
 	file_weir_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
 	file_weir_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_admin_proto_rawDesc), len(file_weir_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,8 @@ const (
 	AdminService_CreateCapability_FullMethodName = "/weir.v1.AdminService/CreateCapability"
 	AdminService_ListCapabilities_FullMethodName = "/weir.v1.AdminService/ListCapabilities"
 	AdminService_RevokeCapability_FullMethodName = "/weir.v1.AdminService/RevokeCapability"
+	AdminService_LogIn_FullMethodName            = "/weir.v1.AdminService/LogIn"
+	AdminService_SetIssuerKeys_FullMethodName    = "/weir.v1.AdminService/SetIssuerKeys"
 	AdminService_ListWorkers_FullMethodName      = "/weir.v1.AdminService/ListWorkers"
 	AdminService_ShowWorker_FullMethodName       = "/weir.v1.AdminService/ShowWorker"
 	AdminService_ForgetWorker_FullMethodName     = "/weir.v1.AdminService/ForgetWorker"
@@ -86,6 +88,11 @@ type AdminServiceClient interface {
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	ListCapabilities(ctx context.Context, in *ListCapabilitiesRequest, opts ...grpc.CallOption) (*ListCapabilitiesReply, error)
 	RevokeCapability(ctx context.Context, in *RevokeCapabilityRequest, opts ...grpc.CallOption) (*RevokeCapabilityReply, error)
+	// LogIn lets a token that the caller made use the capability that trusts an identity token. It is the
+	// only call that needs no credentials.
+	LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*LogInReply, error)
+	// SetIssuerKeys replaces an issuer's keys. Without keys, the leader fetches them from then on.
+	SetIssuerKeys(ctx context.Context, in *SetIssuerKeysRequest, opts ...grpc.CallOption) (*SetIssuerKeysReply, error)
 	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersReply, error)
 	ShowWorker(ctx context.Context, in *ShowWorkerRequest, opts ...grpc.CallOption) (*WorkerView, error)
 	ForgetWorker(ctx context.Context, in *ForgetWorkerRequest, opts ...grpc.CallOption) (*ForgetWorkerReply, error)
@@ -315,6 +322,26 @@ func (c *adminServiceClient) RevokeCapability(ctx context.Context, in *RevokeCap
 	return out, nil
 }
 
+func (c *adminServiceClient) LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*LogInReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LogInReply)
+	err := c.cc.Invoke(ctx, AdminService_LogIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SetIssuerKeys(ctx context.Context, in *SetIssuerKeysRequest, opts ...grpc.CallOption) (*SetIssuerKeysReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetIssuerKeysReply)
+	err := c.cc.Invoke(ctx, AdminService_SetIssuerKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListWorkersReply)
@@ -448,6 +475,11 @@ type AdminServiceServer interface {
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
 	ListCapabilities(context.Context, *ListCapabilitiesRequest) (*ListCapabilitiesReply, error)
 	RevokeCapability(context.Context, *RevokeCapabilityRequest) (*RevokeCapabilityReply, error)
+	// LogIn lets a token that the caller made use the capability that trusts an identity token. It is the
+	// only call that needs no credentials.
+	LogIn(context.Context, *LogInRequest) (*LogInReply, error)
+	// SetIssuerKeys replaces an issuer's keys. Without keys, the leader fetches them from then on.
+	SetIssuerKeys(context.Context, *SetIssuerKeysRequest) (*SetIssuerKeysReply, error)
 	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersReply, error)
 	ShowWorker(context.Context, *ShowWorkerRequest) (*WorkerView, error)
 	ForgetWorker(context.Context, *ForgetWorkerRequest) (*ForgetWorkerReply, error)
@@ -536,6 +568,12 @@ func (UnimplementedAdminServiceServer) ListCapabilities(context.Context, *ListCa
 }
 func (UnimplementedAdminServiceServer) RevokeCapability(context.Context, *RevokeCapabilityRequest) (*RevokeCapabilityReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeCapability not implemented")
+}
+func (UnimplementedAdminServiceServer) LogIn(context.Context, *LogInRequest) (*LogInReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method LogIn not implemented")
+}
+func (UnimplementedAdminServiceServer) SetIssuerKeys(context.Context, *SetIssuerKeysRequest) (*SetIssuerKeysReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetIssuerKeys not implemented")
 }
 func (UnimplementedAdminServiceServer) ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListWorkers not implemented")
@@ -948,6 +986,42 @@ func _AdminService_RevokeCapability_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_LogIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LogInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).LogIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_LogIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).LogIn(ctx, req.(*LogInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SetIssuerKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetIssuerKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetIssuerKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetIssuerKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetIssuerKeys(ctx, req.(*SetIssuerKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListWorkers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListWorkersRequest)
 	if err := dec(in); err != nil {
@@ -1214,6 +1288,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeCapability",
 			Handler:    _AdminService_RevokeCapability_Handler,
+		},
+		{
+			MethodName: "LogIn",
+			Handler:    _AdminService_LogIn_Handler,
+		},
+		{
+			MethodName: "SetIssuerKeys",
+			Handler:    _AdminService_SetIssuerKeys_Handler,
 		},
 		{
 			MethodName: "ListWorkers",

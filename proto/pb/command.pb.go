@@ -135,6 +135,8 @@ type Command struct {
 	//	*Command_ShareJobs
 	//	*Command_SetFilesBudget
 	//	*Command_EndArtifactWait
+	//	*Command_AddLogin
+	//	*Command_SetIssuer
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -628,6 +630,24 @@ func (x *Command) GetEndArtifactWait() *EndArtifactWait {
 	return nil
 }
 
+func (x *Command) GetAddLogin() *AddLogin {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AddLogin); ok {
+			return x.AddLogin
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetIssuer() *SetIssuer {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetIssuer); ok {
+			return x.SetIssuer
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -820,6 +840,14 @@ type Command_EndArtifactWait struct {
 	EndArtifactWait *EndArtifactWait `protobuf:"bytes,56,opt,name=end_artifact_wait,json=endArtifactWait,proto3,oneof"` // from level 20
 }
 
+type Command_AddLogin struct {
+	AddLogin *AddLogin `protobuf:"bytes,57,opt,name=add_login,json=addLogin,proto3,oneof"` // from level 23
+}
+
+type Command_SetIssuer struct {
+	SetIssuer *SetIssuer `protobuf:"bytes,58,opt,name=set_issuer,json=setIssuer,proto3,oneof"` // from level 23
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -914,6 +942,133 @@ func (*Command_SetFilesBudget) isCommand_Op() {}
 
 func (*Command_EndArtifactWait) isCommand_Op() {}
 
+func (*Command_AddLogin) isCommand_Op() {}
+
+func (*Command_SetIssuer) isCommand_Op() {}
+
+// AddLogin lets a token use a rule for a while. The leader has verified the identity token. The same token
+// logs in again to get more time.
+type AddLogin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TokenSha256   []byte                 `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	Capability    string                 `protobuf:"bytes,2,opt,name=capability,proto3" json:"capability,omitempty"`
+	ValidForMs    int64                  `protobuf:"varint,3,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	Who           string                 `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"` // describes the identity, for people
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddLogin) Reset() {
+	*x = AddLogin{}
+	mi := &file_weir_v1_command_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddLogin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddLogin) ProtoMessage() {}
+
+func (x *AddLogin) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddLogin.ProtoReflect.Descriptor instead.
+func (*AddLogin) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AddLogin) GetTokenSha256() []byte {
+	if x != nil {
+		return x.TokenSha256
+	}
+	return nil
+}
+
+func (x *AddLogin) GetCapability() string {
+	if x != nil {
+		return x.Capability
+	}
+	return ""
+}
+
+func (x *AddLogin) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+func (x *AddLogin) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+// SetIssuer replaces the keys of an issuer that a rule trusts.
+type SetIssuer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        *Issuer                `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	IsRefresh     bool                   `protobuf:"varint,2,opt,name=is_refresh,json=isRefresh,proto3" json:"is_refresh,omitempty"` // the leader's own fetch, which never replaces keys from a file
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetIssuer) Reset() {
+	*x = SetIssuer{}
+	mi := &file_weir_v1_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetIssuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetIssuer) ProtoMessage() {}
+
+func (x *SetIssuer) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetIssuer.ProtoReflect.Descriptor instead.
+func (*SetIssuer) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SetIssuer) GetIssuer() *Issuer {
+	if x != nil {
+		return x.Issuer
+	}
+	return nil
+}
+
+func (x *SetIssuer) GetIsRefresh() bool {
+	if x != nil {
+		return x.IsRefresh
+	}
+	return false
+}
+
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    string                 `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // the caller's capability id, or "node:NAME"
@@ -924,7 +1079,7 @@ type Actor struct {
 
 func (x *Actor) Reset() {
 	*x = Actor{}
-	mi := &file_weir_v1_command_proto_msgTypes[1]
+	mi := &file_weir_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1091,7 @@ func (x *Actor) String() string {
 func (*Actor) ProtoMessage() {}
 
 func (x *Actor) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[1]
+	mi := &file_weir_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1104,7 @@ func (x *Actor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Actor.ProtoReflect.Descriptor instead.
 func (*Actor) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Actor) GetCapability() string {
@@ -978,7 +1133,7 @@ type RequestKey struct {
 
 func (x *RequestKey) Reset() {
 	*x = RequestKey{}
-	mi := &file_weir_v1_command_proto_msgTypes[2]
+	mi := &file_weir_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1145,7 @@ func (x *RequestKey) String() string {
 func (*RequestKey) ProtoMessage() {}
 
 func (x *RequestKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[2]
+	mi := &file_weir_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1158,7 @@ func (x *RequestKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestKey.ProtoReflect.Descriptor instead.
 func (*RequestKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RequestKey) GetId() string {
@@ -1062,7 +1217,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[3]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1229,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[3]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1242,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SubmitJob) GetClient() string {
@@ -1292,7 +1447,7 @@ type SharedUse struct {
 
 func (x *SharedUse) Reset() {
 	*x = SharedUse{}
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1459,7 @@ func (x *SharedUse) String() string {
 func (*SharedUse) ProtoMessage() {}
 
 func (x *SharedUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1472,7 @@ func (x *SharedUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedUse.ProtoReflect.Descriptor instead.
 func (*SharedUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SharedUse) GetInputsOf() []string {
@@ -1354,7 +1509,7 @@ type GrantLease struct {
 
 func (x *GrantLease) Reset() {
 	*x = GrantLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1521,7 @@ func (x *GrantLease) String() string {
 func (*GrantLease) ProtoMessage() {}
 
 func (x *GrantLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1534,7 @@ func (x *GrantLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLease.ProtoReflect.Descriptor instead.
 func (*GrantLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GrantLease) GetJob() uint64 {
@@ -1429,7 +1584,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1596,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1609,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Holder) GetPool() string {
@@ -1492,7 +1647,7 @@ type FinishAttempt struct {
 
 func (x *FinishAttempt) Reset() {
 	*x = FinishAttempt{}
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1659,7 @@ func (x *FinishAttempt) String() string {
 func (*FinishAttempt) ProtoMessage() {}
 
 func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1672,7 @@ func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAttempt.ProtoReflect.Descriptor instead.
 func (*FinishAttempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FinishAttempt) GetLease() uint64 {
@@ -1562,7 +1717,7 @@ type FinishFacts struct {
 
 func (x *FinishFacts) Reset() {
 	*x = FinishFacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1729,7 @@ func (x *FinishFacts) String() string {
 func (*FinishFacts) ProtoMessage() {}
 
 func (x *FinishFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1742,7 @@ func (x *FinishFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishFacts.ProtoReflect.Descriptor instead.
 func (*FinishFacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FinishFacts) GetIsRepeatable() bool {
@@ -1635,7 +1790,7 @@ type EndArtifactWait struct {
 
 func (x *EndArtifactWait) Reset() {
 	*x = EndArtifactWait{}
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1802,7 @@ func (x *EndArtifactWait) String() string {
 func (*EndArtifactWait) ProtoMessage() {}
 
 func (x *EndArtifactWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1815,7 @@ func (x *EndArtifactWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndArtifactWait.ProtoReflect.Descriptor instead.
 func (*EndArtifactWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EndArtifactWait) GetLease() uint64 {
@@ -1685,7 +1840,7 @@ type SealLog struct {
 
 func (x *SealLog) Reset() {
 	*x = SealLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1852,7 @@ func (x *SealLog) String() string {
 func (*SealLog) ProtoMessage() {}
 
 func (x *SealLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1865,7 @@ func (x *SealLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealLog.ProtoReflect.Descriptor instead.
 func (*SealLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SealLog) GetLease() uint64 {
@@ -1773,7 +1928,7 @@ type MoveLog struct {
 
 func (x *MoveLog) Reset() {
 	*x = MoveLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1940,7 @@ func (x *MoveLog) String() string {
 func (*MoveLog) ProtoMessage() {}
 
 func (x *MoveLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1953,7 @@ func (x *MoveLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLog.ProtoReflect.Descriptor instead.
 func (*MoveLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveLog) GetJob() uint64 {
@@ -1832,7 +1987,7 @@ type ExpireLog struct {
 
 func (x *ExpireLog) Reset() {
 	*x = ExpireLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1999,7 @@ func (x *ExpireLog) String() string {
 func (*ExpireLog) ProtoMessage() {}
 
 func (x *ExpireLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +2012,7 @@ func (x *ExpireLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLog.ProtoReflect.Descriptor instead.
 func (*ExpireLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExpireLog) GetJob() uint64 {
@@ -1887,7 +2042,7 @@ type ExpireLease struct {
 
 func (x *ExpireLease) Reset() {
 	*x = ExpireLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2054,7 @@ func (x *ExpireLease) String() string {
 func (*ExpireLease) ProtoMessage() {}
 
 func (x *ExpireLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2067,7 @@ func (x *ExpireLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLease.ProtoReflect.Descriptor instead.
 func (*ExpireLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExpireLease) GetLease() uint64 {
@@ -1953,7 +2108,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2120,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2133,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelJob) GetJob() uint64 {
@@ -2005,7 +2160,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2172,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2185,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Trim) GetJobs() []uint64 {
@@ -2049,7 +2204,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2216,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2229,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 type RegisterWorker struct {
@@ -2095,7 +2250,7 @@ type RegisterWorker struct {
 
 func (x *RegisterWorker) Reset() {
 	*x = RegisterWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2262,7 @@ func (x *RegisterWorker) String() string {
 func (*RegisterWorker) ProtoMessage() {}
 
 func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2275,7 @@ func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterWorker.ProtoReflect.Descriptor instead.
 func (*RegisterWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegisterWorker) GetPool() string {
@@ -2203,7 +2358,7 @@ type ForgetWorker struct {
 
 func (x *ForgetWorker) Reset() {
 	*x = ForgetWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2370,7 @@ func (x *ForgetWorker) String() string {
 func (*ForgetWorker) ProtoMessage() {}
 
 func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2383,7 @@ func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorker.ProtoReflect.Descriptor instead.
 func (*ForgetWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ForgetWorker) GetPool() string {
@@ -2260,7 +2415,7 @@ type PauseWorkers struct {
 
 func (x *PauseWorkers) Reset() {
 	*x = PauseWorkers{}
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2427,7 @@ func (x *PauseWorkers) String() string {
 func (*PauseWorkers) ProtoMessage() {}
 
 func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2440,7 @@ func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkers.ProtoReflect.Descriptor instead.
 func (*PauseWorkers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PauseWorkers) GetPool() string {
@@ -2335,7 +2490,7 @@ type PausePool struct {
 
 func (x *PausePool) Reset() {
 	*x = PausePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2502,7 @@ func (x *PausePool) String() string {
 func (*PausePool) ProtoMessage() {}
 
 func (x *PausePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2515,7 @@ func (x *PausePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausePool.ProtoReflect.Descriptor instead.
 func (*PausePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PausePool) GetName() string {
@@ -2398,7 +2553,7 @@ type RecordChange struct {
 
 func (x *RecordChange) Reset() {
 	*x = RecordChange{}
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2565,7 @@ func (x *RecordChange) String() string {
 func (*RecordChange) ProtoMessage() {}
 
 func (x *RecordChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2578,7 @@ func (x *RecordChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChange.ProtoReflect.Descriptor instead.
 func (*RecordChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordChange) GetAction() string {
@@ -2464,7 +2619,7 @@ type Tell struct {
 
 func (x *Tell) Reset() {
 	*x = Tell{}
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2631,7 @@ func (x *Tell) String() string {
 func (*Tell) ProtoMessage() {}
 
 func (x *Tell) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2644,7 @@ func (x *Tell) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tell.ProtoReflect.Descriptor instead.
 func (*Tell) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Tell) GetHappenings() []*Happening {
@@ -2511,7 +2666,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2678,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2691,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Happening) GetKind() HappeningKind {
@@ -2577,7 +2732,7 @@ type CreatePool struct {
 
 func (x *CreatePool) Reset() {
 	*x = CreatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2744,7 @@ func (x *CreatePool) String() string {
 func (*CreatePool) ProtoMessage() {}
 
 func (x *CreatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2757,7 @@ func (x *CreatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePool.ProtoReflect.Descriptor instead.
 func (*CreatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreatePool) GetName() string {
@@ -2632,7 +2787,7 @@ type UpdatePool struct {
 
 func (x *UpdatePool) Reset() {
 	*x = UpdatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2644,7 +2799,7 @@ func (x *UpdatePool) String() string {
 func (*UpdatePool) ProtoMessage() {}
 
 func (x *UpdatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2657,7 +2812,7 @@ func (x *UpdatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePool.ProtoReflect.Descriptor instead.
 func (*UpdatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdatePool) GetName() string {
@@ -2690,7 +2845,7 @@ type DeletePool struct {
 
 func (x *DeletePool) Reset() {
 	*x = DeletePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2857,7 @@ func (x *DeletePool) String() string {
 func (*DeletePool) ProtoMessage() {}
 
 func (x *DeletePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2870,7 @@ func (x *DeletePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePool.ProtoReflect.Descriptor instead.
 func (*DeletePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeletePool) GetName() string {
@@ -2735,7 +2890,7 @@ type AddClient struct {
 
 func (x *AddClient) Reset() {
 	*x = AddClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2902,7 @@ func (x *AddClient) String() string {
 func (*AddClient) ProtoMessage() {}
 
 func (x *AddClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2915,7 @@ func (x *AddClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClient.ProtoReflect.Descriptor instead.
 func (*AddClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddClient) GetName() string {
@@ -2786,7 +2941,7 @@ type RemoveClient struct {
 
 func (x *RemoveClient) Reset() {
 	*x = RemoveClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2953,7 @@ func (x *RemoveClient) String() string {
 func (*RemoveClient) ProtoMessage() {}
 
 func (x *RemoveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2966,7 @@ func (x *RemoveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClient.ProtoReflect.Descriptor instead.
 func (*RemoveClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RemoveClient) GetName() string {
@@ -2831,7 +2986,7 @@ type SetClientRate struct {
 
 func (x *SetClientRate) Reset() {
 	*x = SetClientRate{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2998,7 @@ func (x *SetClientRate) String() string {
 func (*SetClientRate) ProtoMessage() {}
 
 func (x *SetClientRate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3011,7 @@ func (x *SetClientRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRate.ProtoReflect.Descriptor instead.
 func (*SetClientRate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetClientRate) GetName() string {
@@ -2883,7 +3038,7 @@ type SetClientLimit struct {
 
 func (x *SetClientLimit) Reset() {
 	*x = SetClientLimit{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3050,7 @@ func (x *SetClientLimit) String() string {
 func (*SetClientLimit) ProtoMessage() {}
 
 func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3063,7 @@ func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientLimit.ProtoReflect.Descriptor instead.
 func (*SetClientLimit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetClientLimit) GetName() string {
@@ -2941,7 +3096,7 @@ type SetAllowance struct {
 
 func (x *SetAllowance) Reset() {
 	*x = SetAllowance{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3108,7 @@ func (x *SetAllowance) String() string {
 func (*SetAllowance) ProtoMessage() {}
 
 func (x *SetAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3121,7 @@ func (x *SetAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAllowance.ProtoReflect.Descriptor instead.
 func (*SetAllowance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetAllowance) GetClient() string {
@@ -3023,7 +3178,7 @@ type SetCacheGroup struct {
 
 func (x *SetCacheGroup) Reset() {
 	*x = SetCacheGroup{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3190,7 @@ func (x *SetCacheGroup) String() string {
 func (*SetCacheGroup) ProtoMessage() {}
 
 func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3203,7 @@ func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
 func (*SetCacheGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetCacheGroup) GetClient() string {
@@ -3075,7 +3230,7 @@ type SetWebUrl struct {
 
 func (x *SetWebUrl) Reset() {
 	*x = SetWebUrl{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3087,7 +3242,7 @@ func (x *SetWebUrl) String() string {
 func (*SetWebUrl) ProtoMessage() {}
 
 func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3100,7 +3255,7 @@ func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
 func (*SetWebUrl) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetWebUrl) GetUrl() string {
@@ -3120,7 +3275,7 @@ type SetTime struct {
 
 func (x *SetTime) Reset() {
 	*x = SetTime{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3287,7 @@ func (x *SetTime) String() string {
 func (*SetTime) ProtoMessage() {}
 
 func (x *SetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3300,7 @@ func (x *SetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
 func (*SetTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetTime) GetToMs() int64 {
@@ -3168,7 +3323,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3335,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3348,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -3229,7 +3384,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3396,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3409,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -3269,13 +3424,15 @@ type CreateCapability struct {
 	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // id and times are ignored
 	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
 	FirstAdmin    bool                   `protobuf:"varint,3,opt,name=first_admin,json=firstAdmin,proto3" json:"first_admin,omitempty"` // refuse if the cluster has had an admin capability
+	Issuer        *Issuer                `protobuf:"bytes,4,opt,name=issuer,proto3" json:"issuer,omitempty"`                            // for a rule: the keys of its issuer, which a new issuer needs; from level 23
+	Audience      string                 `protobuf:"bytes,5,opt,name=audience,proto3" json:"audience,omitempty"`                        // for a rule: the cluster's audience, if it has none yet; from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3444,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3457,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -3324,6 +3481,20 @@ func (x *CreateCapability) GetFirstAdmin() bool {
 	return false
 }
 
+func (x *CreateCapability) GetIssuer() *Issuer {
+	if x != nil {
+		return x.Issuer
+	}
+	return nil
+}
+
+func (x *CreateCapability) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
 type RevokeCapability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3333,7 +3504,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3516,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3529,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -3377,7 +3548,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3389,7 +3560,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3402,7 +3573,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3424,7 +3595,7 @@ type BumpEpoch struct {
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3607,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3620,7 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BumpEpoch) GetAbove() uint64 {
@@ -3480,7 +3651,7 @@ type StageSnapshot struct {
 
 func (x *StageSnapshot) Reset() {
 	*x = StageSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3492,7 +3663,7 @@ func (x *StageSnapshot) String() string {
 func (*StageSnapshot) ProtoMessage() {}
 
 func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3505,7 +3676,7 @@ func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
 func (*StageSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StageSnapshot) GetUpload() uint64 {
@@ -3553,7 +3724,7 @@ type RestoreSnapshot struct {
 
 func (x *RestoreSnapshot) Reset() {
 	*x = RestoreSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +3736,7 @@ func (x *RestoreSnapshot) String() string {
 func (*RestoreSnapshot) ProtoMessage() {}
 
 func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +3749,7 @@ func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RestoreSnapshot) GetUpload() uint64 {
@@ -3634,7 +3805,7 @@ type NoteBegun struct {
 
 func (x *NoteBegun) Reset() {
 	*x = NoteBegun{}
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3817,7 @@ func (x *NoteBegun) String() string {
 func (*NoteBegun) ProtoMessage() {}
 
 func (x *NoteBegun) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3830,7 @@ func (x *NoteBegun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
 func (*NoteBegun) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NoteBegun) GetLeases() []uint64 {
@@ -3682,7 +3853,7 @@ type BeginBundle struct {
 
 func (x *BeginBundle) Reset() {
 	*x = BeginBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3865,7 @@ func (x *BeginBundle) String() string {
 func (*BeginBundle) ProtoMessage() {}
 
 func (x *BeginBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3878,7 @@ func (x *BeginBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
 func (*BeginBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BeginBundle) GetBundle() *Bundle {
@@ -3742,7 +3913,7 @@ type CommitBundle struct {
 
 func (x *CommitBundle) Reset() {
 	*x = CommitBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3925,7 @@ func (x *CommitBundle) String() string {
 func (*CommitBundle) ProtoMessage() {}
 
 func (x *CommitBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3938,7 @@ func (x *CommitBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
 func (*CommitBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CommitBundle) GetId() string {
@@ -3795,7 +3966,7 @@ type UseBundle struct {
 
 func (x *UseBundle) Reset() {
 	*x = UseBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3807,7 +3978,7 @@ func (x *UseBundle) String() string {
 func (*UseBundle) ProtoMessage() {}
 
 func (x *UseBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3820,7 +3991,7 @@ func (x *UseBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
 func (*UseBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UseBundle) GetId() string {
@@ -3850,7 +4021,7 @@ type ClearCaches struct {
 
 func (x *ClearCaches) Reset() {
 	*x = ClearCaches{}
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +4033,7 @@ func (x *ClearCaches) String() string {
 func (*ClearCaches) ProtoMessage() {}
 
 func (x *ClearCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +4046,7 @@ func (x *ClearCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
 func (*ClearCaches) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClearCaches) GetPool() string {
@@ -3909,7 +4080,7 @@ type DeleteArtifacts struct {
 
 func (x *DeleteArtifacts) Reset() {
 	*x = DeleteArtifacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3921,7 +4092,7 @@ func (x *DeleteArtifacts) String() string {
 func (*DeleteArtifacts) ProtoMessage() {}
 
 func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3934,7 +4105,7 @@ func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArtifacts.ProtoReflect.Descriptor instead.
 func (*DeleteArtifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DeleteArtifacts) GetJob() uint64 {
@@ -3955,7 +4126,7 @@ type SetCacheReader struct {
 
 func (x *SetCacheReader) Reset() {
 	*x = SetCacheReader{}
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4138,7 @@ func (x *SetCacheReader) String() string {
 func (*SetCacheReader) ProtoMessage() {}
 
 func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4151,7 @@ func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
 func (*SetCacheReader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetCacheReader) GetClient() string {
@@ -4009,7 +4180,7 @@ type ShareJobs struct {
 
 func (x *ShareJobs) Reset() {
 	*x = ShareJobs{}
-	mi := &file_weir_v1_command_proto_msgTypes[50]
+	mi := &file_weir_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4192,7 @@ func (x *ShareJobs) String() string {
 func (*ShareJobs) ProtoMessage() {}
 
 func (x *ShareJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[50]
+	mi := &file_weir_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4205,7 @@ func (x *ShareJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareJobs.ProtoReflect.Descriptor instead.
 func (*ShareJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShareJobs) GetClient() string {
@@ -4062,7 +4233,7 @@ var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xd1\x16\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xb8\x17\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -4132,8 +4303,23 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"share_jobs\x186 \x01(\v2\x12.weir.v1.ShareJobsH\x00R\tshareJobs\x12@\n" +
 	"\x10set_files_budget\x187 \x01(\v2\x14.weir.v1.FilesBudgetH\x00R\x0esetFilesBudget\x12F\n" +
-	"\x11end_artifact_wait\x188 \x01(\v2\x18.weir.v1.EndArtifactWaitH\x00R\x0fendArtifactWaitB\x04\n" +
-	"\x02op\";\n" +
+	"\x11end_artifact_wait\x188 \x01(\v2\x18.weir.v1.EndArtifactWaitH\x00R\x0fendArtifactWait\x120\n" +
+	"\tadd_login\x189 \x01(\v2\x11.weir.v1.AddLoginH\x00R\baddLogin\x123\n" +
+	"\n" +
+	"set_issuer\x18: \x01(\v2\x12.weir.v1.SetIssuerH\x00R\tsetIssuerB\x04\n" +
+	"\x02op\"\x81\x01\n" +
+	"\bAddLogin\x12!\n" +
+	"\ftoken_sha256\x18\x01 \x01(\fR\vtokenSha256\x12\x1e\n" +
+	"\n" +
+	"capability\x18\x02 \x01(\tR\n" +
+	"capability\x12 \n" +
+	"\fvalid_for_ms\x18\x03 \x01(\x03R\n" +
+	"validForMs\x12\x10\n" +
+	"\x03who\x18\x04 \x01(\tR\x03who\"S\n" +
+	"\tSetIssuer\x12'\n" +
+	"\x06issuer\x18\x01 \x01(\v2\x0f.weir.v1.IssuerR\x06issuer\x12\x1d\n" +
+	"\n" +
+	"is_refresh\x18\x02 \x01(\bR\tisRefresh\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\tR\n" +
@@ -4329,14 +4515,16 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x05hints\x18\x03 \x03(\v2\x13.weir.v1.PrunedHintR\x05hints\"\"\n" +
 	"\n" +
 	"FreePermit\x12\x14\n" +
-	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\x8b\x01\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xd0\x01\n" +
 	"\x10CreateCapability\x123\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
 	"capability\x12!\n" +
 	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12\x1f\n" +
 	"\vfirst_admin\x18\x03 \x01(\bR\n" +
-	"firstAdmin\"\"\n" +
+	"firstAdmin\x12'\n" +
+	"\x06issuer\x18\x04 \x01(\v2\x0f.weir.v1.IssuerR\x06issuer\x12\x1a\n" +
+	"\baudience\x18\x05 \x01(\tR\baudience\"\"\n" +
 	"\x10RevokeCapability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"'\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
@@ -4400,156 +4588,163 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
-	(*Actor)(nil),            // 2: weir.v1.Actor
-	(*RequestKey)(nil),       // 3: weir.v1.RequestKey
-	(*SubmitJob)(nil),        // 4: weir.v1.SubmitJob
-	(*SharedUse)(nil),        // 5: weir.v1.SharedUse
-	(*GrantLease)(nil),       // 6: weir.v1.GrantLease
-	(*Holder)(nil),           // 7: weir.v1.Holder
-	(*FinishAttempt)(nil),    // 8: weir.v1.FinishAttempt
-	(*FinishFacts)(nil),      // 9: weir.v1.FinishFacts
-	(*EndArtifactWait)(nil),  // 10: weir.v1.EndArtifactWait
-	(*SealLog)(nil),          // 11: weir.v1.SealLog
-	(*MoveLog)(nil),          // 12: weir.v1.MoveLog
-	(*ExpireLog)(nil),        // 13: weir.v1.ExpireLog
-	(*ExpireLease)(nil),      // 14: weir.v1.ExpireLease
-	(*CancelJob)(nil),        // 15: weir.v1.CancelJob
-	(*Trim)(nil),             // 16: weir.v1.Trim
-	(*Tick)(nil),             // 17: weir.v1.Tick
-	(*RegisterWorker)(nil),   // 18: weir.v1.RegisterWorker
-	(*ForgetWorker)(nil),     // 19: weir.v1.ForgetWorker
-	(*PauseWorkers)(nil),     // 20: weir.v1.PauseWorkers
-	(*PausePool)(nil),        // 21: weir.v1.PausePool
-	(*RecordChange)(nil),     // 22: weir.v1.RecordChange
-	(*Tell)(nil),             // 23: weir.v1.Tell
-	(*Happening)(nil),        // 24: weir.v1.Happening
-	(*CreatePool)(nil),       // 25: weir.v1.CreatePool
-	(*UpdatePool)(nil),       // 26: weir.v1.UpdatePool
-	(*DeletePool)(nil),       // 27: weir.v1.DeletePool
-	(*AddClient)(nil),        // 28: weir.v1.AddClient
-	(*RemoveClient)(nil),     // 29: weir.v1.RemoveClient
-	(*SetClientRate)(nil),    // 30: weir.v1.SetClientRate
-	(*SetClientLimit)(nil),   // 31: weir.v1.SetClientLimit
-	(*SetAllowance)(nil),     // 32: weir.v1.SetAllowance
-	(*SetCacheGroup)(nil),    // 33: weir.v1.SetCacheGroup
-	(*SetWebUrl)(nil),        // 34: weir.v1.SetWebUrl
-	(*SetTime)(nil),          // 35: weir.v1.SetTime
-	(*ForgetHints)(nil),      // 36: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 37: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 38: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 39: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 40: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 41: weir.v1.BumpEpoch
-	(*StageSnapshot)(nil),    // 42: weir.v1.StageSnapshot
-	(*RestoreSnapshot)(nil),  // 43: weir.v1.RestoreSnapshot
-	(*NoteBegun)(nil),        // 44: weir.v1.NoteBegun
-	(*BeginBundle)(nil),      // 45: weir.v1.BeginBundle
-	(*CommitBundle)(nil),     // 46: weir.v1.CommitBundle
-	(*UseBundle)(nil),        // 47: weir.v1.UseBundle
-	(*ClearCaches)(nil),      // 48: weir.v1.ClearCaches
-	(*DeleteArtifacts)(nil),  // 49: weir.v1.DeleteArtifacts
-	(*SetCacheReader)(nil),   // 50: weir.v1.SetCacheReader
-	(*ShareJobs)(nil),        // 51: weir.v1.ShareJobs
-	(*Backup)(nil),           // 52: weir.v1.Backup
-	(*Autopilot)(nil),        // 53: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 54: weir.v1.FilesBudget
-	(*Label)(nil),            // 55: weir.v1.Label
-	(*Concurrency)(nil),      // 56: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 57: weir.v1.JobAbout
-	(*Reservation)(nil),      // 58: weir.v1.Reservation
-	(*Outcome)(nil),          // 59: weir.v1.Outcome
-	(LogLoss)(0),             // 60: weir.v1.LogLoss
-	(OutcomeKind)(0),         // 61: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 62: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 63: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 64: weir.v1.PrunedHint
-	(*Capability)(nil),       // 65: weir.v1.Capability
-	(*Bundle)(nil),           // 66: weir.v1.Bundle
-	(JobAccess)(0),           // 67: weir.v1.JobAccess
+	(*AddLogin)(nil),         // 2: weir.v1.AddLogin
+	(*SetIssuer)(nil),        // 3: weir.v1.SetIssuer
+	(*Actor)(nil),            // 4: weir.v1.Actor
+	(*RequestKey)(nil),       // 5: weir.v1.RequestKey
+	(*SubmitJob)(nil),        // 6: weir.v1.SubmitJob
+	(*SharedUse)(nil),        // 7: weir.v1.SharedUse
+	(*GrantLease)(nil),       // 8: weir.v1.GrantLease
+	(*Holder)(nil),           // 9: weir.v1.Holder
+	(*FinishAttempt)(nil),    // 10: weir.v1.FinishAttempt
+	(*FinishFacts)(nil),      // 11: weir.v1.FinishFacts
+	(*EndArtifactWait)(nil),  // 12: weir.v1.EndArtifactWait
+	(*SealLog)(nil),          // 13: weir.v1.SealLog
+	(*MoveLog)(nil),          // 14: weir.v1.MoveLog
+	(*ExpireLog)(nil),        // 15: weir.v1.ExpireLog
+	(*ExpireLease)(nil),      // 16: weir.v1.ExpireLease
+	(*CancelJob)(nil),        // 17: weir.v1.CancelJob
+	(*Trim)(nil),             // 18: weir.v1.Trim
+	(*Tick)(nil),             // 19: weir.v1.Tick
+	(*RegisterWorker)(nil),   // 20: weir.v1.RegisterWorker
+	(*ForgetWorker)(nil),     // 21: weir.v1.ForgetWorker
+	(*PauseWorkers)(nil),     // 22: weir.v1.PauseWorkers
+	(*PausePool)(nil),        // 23: weir.v1.PausePool
+	(*RecordChange)(nil),     // 24: weir.v1.RecordChange
+	(*Tell)(nil),             // 25: weir.v1.Tell
+	(*Happening)(nil),        // 26: weir.v1.Happening
+	(*CreatePool)(nil),       // 27: weir.v1.CreatePool
+	(*UpdatePool)(nil),       // 28: weir.v1.UpdatePool
+	(*DeletePool)(nil),       // 29: weir.v1.DeletePool
+	(*AddClient)(nil),        // 30: weir.v1.AddClient
+	(*RemoveClient)(nil),     // 31: weir.v1.RemoveClient
+	(*SetClientRate)(nil),    // 32: weir.v1.SetClientRate
+	(*SetClientLimit)(nil),   // 33: weir.v1.SetClientLimit
+	(*SetAllowance)(nil),     // 34: weir.v1.SetAllowance
+	(*SetCacheGroup)(nil),    // 35: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 36: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 37: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 38: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 39: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 40: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 41: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 42: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 43: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 44: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 45: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 46: weir.v1.NoteBegun
+	(*BeginBundle)(nil),      // 47: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 48: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 49: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 50: weir.v1.ClearCaches
+	(*DeleteArtifacts)(nil),  // 51: weir.v1.DeleteArtifacts
+	(*SetCacheReader)(nil),   // 52: weir.v1.SetCacheReader
+	(*ShareJobs)(nil),        // 53: weir.v1.ShareJobs
+	(*Backup)(nil),           // 54: weir.v1.Backup
+	(*Autopilot)(nil),        // 55: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 56: weir.v1.FilesBudget
+	(*Issuer)(nil),           // 57: weir.v1.Issuer
+	(*Label)(nil),            // 58: weir.v1.Label
+	(*Concurrency)(nil),      // 59: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 60: weir.v1.JobAbout
+	(*Reservation)(nil),      // 61: weir.v1.Reservation
+	(*Outcome)(nil),          // 62: weir.v1.Outcome
+	(LogLoss)(0),             // 63: weir.v1.LogLoss
+	(OutcomeKind)(0),         // 64: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 65: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 66: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 67: weir.v1.PrunedHint
+	(*Capability)(nil),       // 68: weir.v1.Capability
+	(*Bundle)(nil),           // 69: weir.v1.Bundle
+	(JobAccess)(0),           // 70: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
-	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
-	4,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
-	6,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
-	8,  // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
-	11, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
-	14, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
-	15, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
-	16, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
-	12, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
-	13, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
-	17, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
-	18, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
-	19, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
-	25, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
-	26, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
-	27, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
-	28, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
-	29, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
-	30, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	38, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	39, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	40, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	41, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
-	20, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
-	21, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
-	22, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
-	23, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	35, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
-	37, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	31, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	32, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	36, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	33, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
-	44, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
-	34, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
-	42, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
-	43, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	52, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	53, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	45, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
-	46, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
-	47, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
-	48, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
-	50, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
-	49, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
-	51, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
-	54, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
-	10, // 47: weir.v1.Command.end_artifact_wait:type_name -> weir.v1.EndArtifactWait
-	3,  // 48: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	55, // 49: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	56, // 50: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	57, // 51: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
-	5,  // 52: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	58, // 53: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
-	7,  // 54: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	59, // 55: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	9,  // 56: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
-	7,  // 57: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	60, // 58: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
-	61, // 59: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	55, // 60: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	62, // 61: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	24, // 62: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 63: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	63, // 64: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	63, // 65: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	63, // 66: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	64, // 67: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	65, // 68: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	66, // 69: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 70: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 71: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	67, // 72: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	4,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
+	6,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
+	8,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
+	10, // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
+	13, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
+	16, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
+	17, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
+	18, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
+	14, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
+	15, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
+	19, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
+	20, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
+	21, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
+	27, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
+	28, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
+	29, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
+	30, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
+	31, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
+	32, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
+	40, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	41, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	42, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	43, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	22, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
+	23, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
+	24, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
+	25, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
+	37, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	39, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	33, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	34, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	38, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	35, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	46, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	36, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	44, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	45, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	54, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	55, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	47, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	48, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	49, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	50, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	52, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	51, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
+	53, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
+	56, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
+	12, // 47: weir.v1.Command.end_artifact_wait:type_name -> weir.v1.EndArtifactWait
+	2,  // 48: weir.v1.Command.add_login:type_name -> weir.v1.AddLogin
+	3,  // 49: weir.v1.Command.set_issuer:type_name -> weir.v1.SetIssuer
+	57, // 50: weir.v1.SetIssuer.issuer:type_name -> weir.v1.Issuer
+	5,  // 51: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	58, // 52: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	59, // 53: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	60, // 54: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	7,  // 55: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
+	61, // 56: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	9,  // 57: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	62, // 58: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	11, // 59: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
+	9,  // 60: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	63, // 61: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
+	64, // 62: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	58, // 63: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	65, // 64: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	26, // 65: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 66: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	66, // 67: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	66, // 68: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	66, // 69: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	67, // 70: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	68, // 71: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	57, // 72: weir.v1.CreateCapability.issuer:type_name -> weir.v1.Issuer
+	69, // 73: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	9,  // 74: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	9,  // 75: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	70, // 76: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4609,15 +4804,17 @@ func file_weir_v1_command_proto_init() {
 		(*Command_ShareJobs)(nil),
 		(*Command_SetFilesBudget)(nil),
 		(*Command_EndArtifactWait)(nil),
+		(*Command_AddLogin)(nil),
+		(*Command_SetIssuer)(nil),
 	}
-	file_weir_v1_command_proto_msgTypes[31].OneofWrappers = []any{}
+	file_weir_v1_command_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1701,7 +1701,9 @@ type JobAbout struct {
 	Checkout *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
 	// With JobSpec.only_reads_caches: jobs with the same text, such as "pull request 7", keep their own copies
 	// of the caches on their worker. A text that begins with "tag " marks a CI run for a tag.
-	CacheBranch   string `protobuf:"bytes,6,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`
+	CacheBranch string `protobuf:"bytes,6,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`
+	// The CI run or the person that submitted the job, as its identity token says. Only the leader sets it. From level 23.
+	SubmittedBy   string `protobuf:"bytes,7,opt,name=submitted_by,json=submittedBy,proto3" json:"submitted_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1774,6 +1776,13 @@ func (x *JobAbout) GetCheckout() *Checkout {
 func (x *JobAbout) GetCacheBranch() string {
 	if x != nil {
 		return x.CacheBranch
+	}
+	return ""
+}
+
+func (x *JobAbout) GetSubmittedBy() string {
+	if x != nil {
+		return x.SubmittedBy
 	}
 	return ""
 }
@@ -5500,6 +5509,7 @@ type Capability struct {
 	CreatedMs     int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	RevokedMs     int64                  `protobuf:"varint,6,opt,name=revoked_ms,json=revokedMs,proto3" json:"revoked_ms,omitempty"`
 	Note          string                 `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Trust         *Trust                 `protobuf:"bytes,8,opt,name=trust,proto3" json:"trust,omitempty"` // if set, the capability is a rule: it has no secret, and is used by logging in; from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5581,6 +5591,151 @@ func (x *Capability) GetNote() string {
 		return x.Note
 	}
 	return ""
+}
+
+func (x *Capability) GetTrust() *Trust {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+// Trust says which identity tokens may log in to a capability. Every field that is set must match.
+type Trust struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Owners        []string               `protobuf:"bytes,2,rep,name=owners,proto3" json:"owners,omitempty"`         // ids of organisations or groups; any one must match
+	Repository    string                 `protobuf:"bytes,3,opt,name=repository,proto3" json:"repository,omitempty"` // the id of a repository, project or pipeline
+	Branch        string                 `protobuf:"bytes,4,opt,name=branch,proto3" json:"branch,omitempty"`         // the run is for this branch, and not merely about it
+	Claims        []string               `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"`         // NAME=VALUE; of several with one name, any one must match
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trust) Reset() {
+	*x = Trust{}
+	mi := &file_weir_v1_job_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trust) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trust) ProtoMessage() {}
+
+func (x *Trust) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trust.ProtoReflect.Descriptor instead.
+func (*Trust) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *Trust) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Trust) GetOwners() []string {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+func (x *Trust) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Trust) GetBranch() string {
+	if x != nil {
+		return x.Branch
+	}
+	return ""
+}
+
+func (x *Trust) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+// Issuer has the public keys of a system that signs identity tokens.
+type Issuer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	Keys          []byte                 `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`                          // a JSON Web Key Set, which the state does not read
+	FromFile      bool                   `protobuf:"varint,3,opt,name=from_file,json=fromFile,proto3" json:"from_file,omitempty"` // an admin gave the keys, so the leader does not fetch them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Issuer) Reset() {
+	*x = Issuer{}
+	mi := &file_weir_v1_job_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuer) ProtoMessage() {}
+
+func (x *Issuer) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
+func (*Issuer) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *Issuer) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Issuer) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Issuer) GetFromFile() bool {
+	if x != nil {
+		return x.FromFile
+	}
+	return false
 }
 
 var File_weir_v1_job_proto protoreflect.FileDescriptor
@@ -5687,14 +5842,15 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05files\x18\a \x03(\v2\x14.weir.v1.ServiceFileR\x05files\"=\n" +
 	"\vServiceFile\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"\xb1\x01\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xd4\x01\n" +
 	"\bJobAbout\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04link\x18\x03 \x01(\tR\x04link\x12\x19\n" +
 	"\brerun_of\x18\x04 \x01(\x04R\arerunOf\x12-\n" +
 	"\bcheckout\x18\x05 \x01(\v2\x11.weir.v1.CheckoutR\bcheckout\x12!\n" +
-	"\fcache_branch\x18\x06 \x01(\tR\vcacheBranch\"^\n" +
+	"\fcache_branch\x18\x06 \x01(\tR\vcacheBranch\x12!\n" +
+	"\fsubmitted_by\x18\a \x01(\tR\vsubmittedBy\"^\n" +
 	"\bCheckout\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -6060,7 +6216,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"PrunedHint\x12\x12\n" +
 	"\x04hint\x18\x01 \x01(\tR\x04hint\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\x04R\x05lease\"\xc9\x01\n" +
+	"\x05lease\x18\x02 \x01(\x04R\x05lease\"\xef\x01\n" +
 	"\n" +
 	"Capability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12+\n" +
@@ -6071,7 +6227,20 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
 	"revoked_ms\x18\x06 \x01(\x03R\trevokedMs\x12\x12\n" +
-	"\x04note\x18\a \x01(\tR\x04note*\x80\x01\n" +
+	"\x04note\x18\a \x01(\tR\x04note\x12$\n" +
+	"\x05trust\x18\b \x01(\v2\x0e.weir.v1.TrustR\x05trust\"\x87\x01\n" +
+	"\x05Trust\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x16\n" +
+	"\x06owners\x18\x02 \x03(\tR\x06owners\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x03 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06branch\x18\x04 \x01(\tR\x06branch\x12\x16\n" +
+	"\x06claims\x18\x05 \x03(\tR\x06claims\"K\n" +
+	"\x06Issuer\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\fR\x04keys\x12\x1b\n" +
+	"\tfrom_file\x18\x03 \x01(\bR\bfromFile*\x80\x01\n" +
 	"\bJobState\x12\x19\n" +
 	"\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10JOB_STATE_QUEUED\x10\x01\x12\x15\n" +
@@ -6156,7 +6325,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),            // 0: weir.v1.JobState
 	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
@@ -6221,8 +6390,10 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*ClientInPool)(nil),     // 60: weir.v1.ClientInPool
 	(*PrunedHint)(nil),       // 61: weir.v1.PrunedHint
 	(*Capability)(nil),       // 62: weir.v1.Capability
-	(*Artifacts)(nil),        // 63: weir.v1.Artifacts
-	(CacheSharing)(0),        // 64: weir.v1.CacheSharing
+	(*Trust)(nil),            // 63: weir.v1.Trust
+	(*Issuer)(nil),           // 64: weir.v1.Issuer
+	(*Artifacts)(nil),        // 65: weir.v1.Artifacts
+	(CacheSharing)(0),        // 66: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	25, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -6270,7 +6441,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	33, // 42: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	40, // 43: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	23, // 44: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	63, // 45: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	65, // 45: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	19, // 46: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	21, // 47: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	8,  // 48: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
@@ -6280,7 +6451,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	46, // 52: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	7,  // 53: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	7,  // 54: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	64, // 55: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	66, // 55: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	7,  // 56: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
 	6,  // 57: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
 	7,  // 58: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
@@ -6301,11 +6472,12 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	59, // 73: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
 	8,  // 74: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
 	9,  // 75: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	76, // [76:76] is the sub-list for method output_type
-	76, // [76:76] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	63, // 76: weir.v1.Capability.trust:type_name -> weir.v1.Trust
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -6332,7 +6504,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -43,6 +43,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Bundle
 	//	*SnapshotRecord_Cleared
 	//	*SnapshotRecord_Undo
+	//	*SnapshotRecord_Issuer
+	//	*SnapshotRecord_Login
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -220,6 +222,24 @@ func (x *SnapshotRecord) GetUndo() *UndoRecord {
 	return nil
 }
 
+func (x *SnapshotRecord) GetIssuer() *Issuer {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Issuer); ok {
+			return x.Issuer
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetLogin() *Login {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Login); ok {
+			return x.Login
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -284,6 +304,14 @@ type SnapshotRecord_Undo struct {
 	Undo *UndoRecord `protobuf:"bytes,24,opt,name=undo,proto3,oneof"` // from level 13
 }
 
+type SnapshotRecord_Issuer struct {
+	Issuer *Issuer `protobuf:"bytes,25,opt,name=issuer,proto3,oneof"` // from level 23
+}
+
+type SnapshotRecord_Login struct {
+	Login *Login `protobuf:"bytes,26,opt,name=login,proto3,oneof"` // from level 23
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Pool) isSnapshotRecord_Record() {}
@@ -314,6 +342,10 @@ func (*SnapshotRecord_Cleared) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Undo) isSnapshotRecord_Record() {}
 
+func (*SnapshotRecord_Issuer) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Login) isSnapshotRecord_Record() {}
+
 type SnapshotHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Version         uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -334,6 +366,7 @@ type SnapshotHeader struct {
 	SkippedJobs     uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`                 // how many job ids up to last_job were skipped; from level 9
 	KeepLogsUntilMs int64                  `protobuf:"varint,30,opt,name=keep_logs_until_ms,json=keepLogsUntilMs,proto3" json:"keep_logs_until_ms,omitempty"` // until then, nodes keep the logs that the last restore displaced; from level 10
 	FilesBudget     *FilesBudget           `protobuf:"bytes,31,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`                  // from level 16
+	Audience        string                 `protobuf:"bytes,32,opt,name=audience,proto3" json:"audience,omitempty"`                                           // of the identity tokens for this cluster; from level 23
 	KeysFromMs      int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`                  // request keys made before this may have been dropped
 	WebUrl          string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                                 // where people find the cluster's web pages
 	Records         uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                            // number of records that follow, to detect a truncated file
@@ -495,6 +528,13 @@ func (x *SnapshotHeader) GetFilesBudget() *FilesBudget {
 		return x.FilesBudget
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
 }
 
 func (x *SnapshotHeader) GetKeysFromMs() int64 {
@@ -893,6 +933,75 @@ func (x *CapabilityRecord) GetFromCluster() string {
 	return ""
 }
 
+// Login lets a token use a rule until a time.
+type Login struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TokenSha256   []byte                 `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	Capability    string                 `protobuf:"bytes,2,opt,name=capability,proto3" json:"capability,omitempty"`
+	ExpiresMs     int64                  `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	Who           string                 `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Login) Reset() {
+	*x = Login{}
+	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Login) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Login) ProtoMessage() {}
+
+func (x *Login) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Login.ProtoReflect.Descriptor instead.
+func (*Login) Descriptor() ([]byte, []int) {
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Login) GetTokenSha256() []byte {
+	if x != nil {
+		return x.TokenSha256
+	}
+	return nil
+}
+
+func (x *Login) GetCapability() string {
+	if x != nil {
+		return x.Capability
+	}
+	return ""
+}
+
+func (x *Login) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *Login) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
 type WorkerRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
@@ -905,7 +1014,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1026,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1039,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WorkerRecord) GetWorker() *Worker {
@@ -978,7 +1087,7 @@ type HintRecord struct {
 
 func (x *HintRecord) Reset() {
 	*x = HintRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1099,7 @@ func (x *HintRecord) String() string {
 func (*HintRecord) ProtoMessage() {}
 
 func (x *HintRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1112,7 @@ func (x *HintRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintRecord.ProtoReflect.Descriptor instead.
 func (*HintRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HintRecord) GetPool() string {
@@ -1092,7 +1201,7 @@ type JobRecord struct {
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1213,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1226,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobRecord) GetJob() *Job {
@@ -1271,7 +1380,7 @@ type AnnouncedExit struct {
 
 func (x *AnnouncedExit) Reset() {
 	*x = AnnouncedExit{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1392,7 @@ func (x *AnnouncedExit) String() string {
 func (*AnnouncedExit) ProtoMessage() {}
 
 func (x *AnnouncedExit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1405,7 @@ func (x *AnnouncedExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnouncedExit.ProtoReflect.Descriptor instead.
 func (*AnnouncedExit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AnnouncedExit) GetOutcome() *Outcome {
@@ -1327,7 +1436,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1448,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1461,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeyRecord) GetClient() string {
@@ -1413,7 +1522,7 @@ type CostRecord struct {
 
 func (x *CostRecord) Reset() {
 	*x = CostRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1534,7 @@ func (x *CostRecord) String() string {
 func (*CostRecord) ProtoMessage() {}
 
 func (x *CostRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1547,7 @@ func (x *CostRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostRecord.ProtoReflect.Descriptor instead.
 func (*CostRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CostRecord) GetPool() string {
@@ -1503,7 +1612,7 @@ type ClearedRecord struct {
 
 func (x *ClearedRecord) Reset() {
 	*x = ClearedRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1624,7 @@ func (x *ClearedRecord) String() string {
 func (*ClearedRecord) ProtoMessage() {}
 
 func (x *ClearedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1637,7 @@ func (x *ClearedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearedRecord.ProtoReflect.Descriptor instead.
 func (*ClearedRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClearedRecord) GetPool() string {
@@ -1571,7 +1680,7 @@ type UndoRecord struct {
 
 func (x *UndoRecord) Reset() {
 	*x = UndoRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1692,7 @@ func (x *UndoRecord) String() string {
 func (*UndoRecord) ProtoMessage() {}
 
 func (x *UndoRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1705,7 @@ func (x *UndoRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRecord.ProtoReflect.Descriptor instead.
 func (*UndoRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UndoRecord) GetUntilMs() int64 {
@@ -1617,7 +1726,7 @@ var File_weir_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x13weir/v1/event.proto\x1a\x15weir/v1/command.proto\x1a\x11weir/v1/job.proto\"\xd5\x05\n" +
+	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x13weir/v1/event.proto\x1a\x15weir/v1/command.proto\x1a\x11weir/v1/job.proto\"\xa8\x06\n" +
 	"\x0eSnapshotRecord\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x17.weir.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04pool\x18\x02 \x01(\v2\x13.weir.v1.PoolRecordH\x00R\x04pool\x12/\n" +
@@ -1635,9 +1744,11 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06staged\x12)\n" +
 	"\x06bundle\x18\x16 \x01(\v2\x0f.weir.v1.BundleH\x00R\x06bundle\x122\n" +
 	"\acleared\x18\x17 \x01(\v2\x16.weir.v1.ClearedRecordH\x00R\acleared\x12)\n" +
-	"\x04undo\x18\x18 \x01(\v2\x13.weir.v1.UndoRecordH\x00R\x04undoB\b\n" +
+	"\x04undo\x18\x18 \x01(\v2\x13.weir.v1.UndoRecordH\x00R\x04undo\x12)\n" +
+	"\x06issuer\x18\x19 \x01(\v2\x0f.weir.v1.IssuerH\x00R\x06issuer\x12&\n" +
+	"\x05login\x18\x1a \x01(\v2\x0e.weir.v1.LoginH\x00R\x05loginB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xe4\x05\n" +
+	"\x10\v\"\x80\x06\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1661,7 +1772,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12!\n" +
 	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12+\n" +
 	"\x12keep_logs_until_ms\x18\x1e \x01(\x03R\x0fkeepLogsUntilMs\x127\n" +
-	"\ffiles_budget\x18\x1f \x01(\v2\x14.weir.v1.FilesBudgetR\vfilesBudget\x12 \n" +
+	"\ffiles_budget\x18\x1f \x01(\v2\x14.weir.v1.FilesBudgetR\vfilesBudget\x12\x1a\n" +
+	"\baudience\x18  \x01(\tR\baudience\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +
@@ -1697,7 +1809,15 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
 	"capability\x12!\n" +
 	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12!\n" +
-	"\ffrom_cluster\x18\x03 \x01(\tR\vfromCluster\"\x8c\x01\n" +
+	"\ffrom_cluster\x18\x03 \x01(\tR\vfromCluster\"{\n" +
+	"\x05Login\x12!\n" +
+	"\ftoken_sha256\x18\x01 \x01(\fR\vtokenSha256\x12\x1e\n" +
+	"\n" +
+	"capability\x18\x02 \x01(\tR\n" +
+	"capability\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x03 \x01(\x03R\texpiresMs\x12\x10\n" +
+	"\x03who\x18\x04 \x01(\tR\x03who\"\x8c\x01\n" +
 	"\fWorkerRecord\x12'\n" +
 	"\x06worker\x18\x01 \x01(\v2\x0f.weir.v1.WorkerR\x06worker\x12\x1d\n" +
 	"\n" +
@@ -1785,7 +1905,7 @@ func file_weir_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_snapshot_proto_rawDescData
 }
 
-var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),   // 0: weir.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),   // 1: weir.v1.SnapshotHeader
@@ -1795,27 +1915,29 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*ShareRecord)(nil),      // 5: weir.v1.ShareRecord
 	(*UrgentMinute)(nil),     // 6: weir.v1.UrgentMinute
 	(*CapabilityRecord)(nil), // 7: weir.v1.CapabilityRecord
-	(*WorkerRecord)(nil),     // 8: weir.v1.WorkerRecord
-	(*HintRecord)(nil),       // 9: weir.v1.HintRecord
-	(*JobRecord)(nil),        // 10: weir.v1.JobRecord
-	(*AnnouncedExit)(nil),    // 11: weir.v1.AnnouncedExit
-	(*KeyRecord)(nil),        // 12: weir.v1.KeyRecord
-	(*CostRecord)(nil),       // 13: weir.v1.CostRecord
-	(*ClearedRecord)(nil),    // 14: weir.v1.ClearedRecord
-	(*UndoRecord)(nil),       // 15: weir.v1.UndoRecord
-	(*Change)(nil),           // 16: weir.v1.Change
-	(*Bundle)(nil),           // 17: weir.v1.Bundle
-	(*Backup)(nil),           // 18: weir.v1.Backup
-	(*Autopilot)(nil),        // 19: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 20: weir.v1.FilesBudget
-	(*Pool)(nil),             // 21: weir.v1.Pool
-	(*Client)(nil),           // 22: weir.v1.Client
-	(*Capability)(nil),       // 23: weir.v1.Capability
-	(*Worker)(nil),           // 24: weir.v1.Worker
-	(*Job)(nil),              // 25: weir.v1.Job
-	(*Label)(nil),            // 26: weir.v1.Label
-	(*SharedUse)(nil),        // 27: weir.v1.SharedUse
-	(*Outcome)(nil),          // 28: weir.v1.Outcome
+	(*Login)(nil),            // 8: weir.v1.Login
+	(*WorkerRecord)(nil),     // 9: weir.v1.WorkerRecord
+	(*HintRecord)(nil),       // 10: weir.v1.HintRecord
+	(*JobRecord)(nil),        // 11: weir.v1.JobRecord
+	(*AnnouncedExit)(nil),    // 12: weir.v1.AnnouncedExit
+	(*KeyRecord)(nil),        // 13: weir.v1.KeyRecord
+	(*CostRecord)(nil),       // 14: weir.v1.CostRecord
+	(*ClearedRecord)(nil),    // 15: weir.v1.ClearedRecord
+	(*UndoRecord)(nil),       // 16: weir.v1.UndoRecord
+	(*Change)(nil),           // 17: weir.v1.Change
+	(*Bundle)(nil),           // 18: weir.v1.Bundle
+	(*Issuer)(nil),           // 19: weir.v1.Issuer
+	(*Backup)(nil),           // 20: weir.v1.Backup
+	(*Autopilot)(nil),        // 21: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 22: weir.v1.FilesBudget
+	(*Pool)(nil),             // 23: weir.v1.Pool
+	(*Client)(nil),           // 24: weir.v1.Client
+	(*Capability)(nil),       // 25: weir.v1.Capability
+	(*Worker)(nil),           // 26: weir.v1.Worker
+	(*Job)(nil),              // 27: weir.v1.Job
+	(*Label)(nil),            // 28: weir.v1.Label
+	(*SharedUse)(nil),        // 29: weir.v1.SharedUse
+	(*Outcome)(nil),          // 30: weir.v1.Outcome
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1823,35 +1945,37 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	4,  // 2: weir.v1.SnapshotRecord.client:type_name -> weir.v1.ClientRecord
 	5,  // 3: weir.v1.SnapshotRecord.share:type_name -> weir.v1.ShareRecord
 	7,  // 4: weir.v1.SnapshotRecord.capability:type_name -> weir.v1.CapabilityRecord
-	8,  // 5: weir.v1.SnapshotRecord.worker:type_name -> weir.v1.WorkerRecord
-	9,  // 6: weir.v1.SnapshotRecord.hint:type_name -> weir.v1.HintRecord
-	10, // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
-	12, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
-	13, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
-	16, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
+	9,  // 5: weir.v1.SnapshotRecord.worker:type_name -> weir.v1.WorkerRecord
+	10, // 6: weir.v1.SnapshotRecord.hint:type_name -> weir.v1.HintRecord
+	11, // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
+	13, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
+	14, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
+	17, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
 	2,  // 11: weir.v1.SnapshotRecord.staged:type_name -> weir.v1.StagedPart
-	17, // 12: weir.v1.SnapshotRecord.bundle:type_name -> weir.v1.Bundle
-	14, // 13: weir.v1.SnapshotRecord.cleared:type_name -> weir.v1.ClearedRecord
-	15, // 14: weir.v1.SnapshotRecord.undo:type_name -> weir.v1.UndoRecord
-	18, // 15: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
-	19, // 16: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
-	20, // 17: weir.v1.SnapshotHeader.files_budget:type_name -> weir.v1.FilesBudget
-	21, // 18: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
-	6,  // 19: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	22, // 20: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
-	6,  // 21: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	23, // 22: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	24, // 23: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	25, // 24: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	26, // 25: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	27, // 26: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
-	11, // 27: weir.v1.JobRecord.announced_exit:type_name -> weir.v1.AnnouncedExit
-	28, // 28: weir.v1.AnnouncedExit.outcome:type_name -> weir.v1.Outcome
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	18, // 12: weir.v1.SnapshotRecord.bundle:type_name -> weir.v1.Bundle
+	15, // 13: weir.v1.SnapshotRecord.cleared:type_name -> weir.v1.ClearedRecord
+	16, // 14: weir.v1.SnapshotRecord.undo:type_name -> weir.v1.UndoRecord
+	19, // 15: weir.v1.SnapshotRecord.issuer:type_name -> weir.v1.Issuer
+	8,  // 16: weir.v1.SnapshotRecord.login:type_name -> weir.v1.Login
+	20, // 17: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
+	21, // 18: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
+	22, // 19: weir.v1.SnapshotHeader.files_budget:type_name -> weir.v1.FilesBudget
+	23, // 20: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	6,  // 21: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	24, // 22: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	6,  // 23: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	25, // 24: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	26, // 25: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	27, // 26: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	28, // 27: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	29, // 28: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
+	12, // 29: weir.v1.JobRecord.announced_exit:type_name -> weir.v1.AnnouncedExit
+	30, // 30: weir.v1.AnnouncedExit.outcome:type_name -> weir.v1.Outcome
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1881,6 +2005,8 @@ func file_weir_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Bundle)(nil),
 		(*SnapshotRecord_Cleared)(nil),
 		(*SnapshotRecord_Undo)(nil),
+		(*SnapshotRecord_Issuer)(nil),
+		(*SnapshotRecord_Login)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1888,7 +2014,7 @@ func file_weir_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_snapshot_proto_rawDesc), len(file_weir_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -36,6 +36,7 @@ const (
 	MetaForwardedFor  = "weir-forwarded-for" // the caller's address; only nodes may set it
 	MetaRelayedBy     = "weir-relayed-by"    // the name of the forwarding node; only nodes may set it
 	MetaKnownAs       = "weir-known-as"      // the caller's MetaClusterID; only nodes may set it
+	MetaLogin         = "weir-login"         // present if the token is that of a login; it only chooses the text of a refusal
 )
 
 // Header keys of stale reads and of the events stream.

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/simulated"
+	"github.com/weirbuild/weir/internal/testenv/issuertest"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -39,6 +40,7 @@ type clusterLevel struct {
 	builds    *buildAccount
 	visits    *visitAccount
 	waits     *waitCheck
+	issuer    *issuertest.Issuer
 
 	admin, submitter *client.Client
 	adminAccess      capability.Capability
@@ -62,6 +64,7 @@ func newClusterLevel(w *world) *clusterLevel {
 	l.sessions, l.stopsDue = map[*endpoint]*workerSession{}, map[fsm.LeaseID]time.Time{}
 	l.visits = &visitAccount{byLease: map[fsm.LeaseID]*visit{}}
 	l.waits = newWaitCheck(l)
+	l.issuer = issuertest.New("https://issuer.test")
 	simulated.Network = func(caller string) simulated.DialFunc {
 		e, _ := l.endpoints.Load(caller)
 		if strings.HasPrefix(caller, filesAgent) {
@@ -91,6 +94,7 @@ func (l *clusterLevel) openNode(p *process) (*raftnode.Node, func(context.Contex
 	c := l.configureNode(m, p.dir)
 	c.Join, c.BootstrapExpect = p.join, m.bootstrapExpect()
 	hooks := scheduler.Hooks{Listen: p.Listen, Dial: p.DialTCP, Faults: p.faults, Wall: m.wallClock, SweepEvery: l.w.sweepEvery}
+	hooks.IssuerTransport = l.issuer
 	s, err := scheduler.Open(c, p.log, hooks)
 	if err != nil {
 		return nil, nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// listSecretFiles returns the files of --secret, and that of the capability.
+// listSecretFiles returns the files of --secret, and those of the capability and the identity token.
 func (o *Options) listSecretFiles(e *cmdenv.Env) (files []treesync.SecretFile) {
 	for _, text := range o.secrets.Files {
 		if id, file, ok := strings.Cut(text, ":"); ok && file != "-" {
@@ -20,6 +20,9 @@ func (o *Options) listSecretFiles(e *cmdenv.Env) (files []treesync.SecretFile) {
 	source := findCapabilitySource(e)
 	if _, err := capability.Parse(source); err != nil && source != "" {
 		files = append(files, treesync.SecretFile{Path: strings.TrimPrefix(source, "@"), Holds: "your capability"})
+	}
+	if file := cmdenv.IdentityFile(); file != "" {
+		files = append(files, treesync.SecretFile{Path: file, Holds: "your identity token"})
 	}
 	return files
 }

@@ -33,6 +33,10 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 		return m.createCapability(op.CreateCapability)
 	case *pb.Command_RevokeCapability:
 		return m.revokeCapability(op.RevokeCapability)
+	case *pb.Command_AddLogin:
+		return m.addLogin(op.AddLogin)
+	case *pb.Command_SetIssuer:
+		return m.setIssuer(op.SetIssuer)
 	case *pb.Command_PauseWorkers:
 		return m.pauseWorkers(op.PauseWorkers)
 	case *pb.Command_FreePermit:
@@ -263,6 +267,7 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 	v := c.GetCapability()
 	cp := &fsm.Capability{Kind: v.GetKind(), Client: v.GetClient(), Token: fsm.Digest(c.GetTokenSha256()), Created: m.now}
 	cp.Pools = slices.Compact(slices.Sorted(slices.Values(v.GetPools())))
+	cp.Trust = v.GetTrust()
 	if !isWellFormed(cp, c.GetFirstAdmin()) {
 		return refuse(fsm.Invalid)
 	}
@@ -271,7 +276,7 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 			continue
 		}
 		hasSameRights := old.Kind == cp.Kind && old.Client == cp.Client && slices.Equal(old.Pools, cp.Pools)
-		if old.Revoked == 0 && hasSameRights {
+		if old.Revoked == 0 && hasSameRights && proto.Equal(old.Trust, cp.Trust) {
 			return fsm.Result{ID: old.ID, Repeat: true}
 		}
 		return refuse(fsm.Conflict)
@@ -287,6 +292,11 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 			return refuse(fsm.NotFound)
 		}
 	}
+	if cp.Trust != nil {
+		if kind := m.admitRule(cp.Trust, c); kind != "" {
+			return refuse(kind)
+		}
+	}
 	m.caps = append(m.caps, cp)
 	cp.ID = fmt.Sprintf("cap-%d", len(m.caps))
 	m.adminMade = m.adminMade || cp.Kind == pb.CapabilityKind_CAPABILITY_ADMIN
@@ -295,6 +305,9 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 }
 
 func isWellFormed(c *fsm.Capability, first bool) bool {
+	if c.Trust != nil && (len(c.Pools) == 0 || len(c.Trust.Owners) == 0) {
+		return false
+	}
 	switch c.Kind {
 	case pb.CapabilityKind_CAPABILITY_ADMIN:
 		return len(c.Pools) == 0
@@ -332,6 +345,7 @@ func (m *Model) revokeCapability(c *pb.RevokeCapability) fsm.Result {
 func (m *Model) markRevoked(c *fsm.Capability) {
 	if c.Revoked == 0 {
 		c.Revoked = m.now
+		m.dropUnusedIssuers()
 		m.emitEvent(fsm.Event{Kind: fsm.CapabilityRevoked, Capability: c.ID, Client: c.Client})
 	}
 }

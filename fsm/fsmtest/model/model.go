@@ -50,6 +50,10 @@ type Model struct {
 	costs   map[[3]string]*averages    // measured durations, by pool, client and hint; see noHint
 	caps    []*fsm.Capability
 
+	audience string
+	issuers  map[string]*pb.Issuer // by URL
+	logins   map[string]*pb.Login  // by the hash of the token
+
 	events []fsm.Event // the events of the command that is being applied
 }
 
@@ -96,6 +100,8 @@ func New() *Model {
 		hints:       map[[3]string]hintUse{},
 		keys:        map[[2]string]*requestKey{},
 		costs:       map[[3]string]*averages{},
+		issuers:     map[string]*pb.Issuer{},
+		logins:      map[string]*pb.Login{},
 		shared:      map[[2]string]pb.JobAccess{},
 	}
 }
@@ -127,6 +133,8 @@ func (m *Model) Apply(c *pb.Command) fsm.Result {
 	if m.now-m.staged.at > 10*60*1000 {
 		m.staged = stagedUpload{}
 	}
+
+	maps.DeleteFunc(m.logins, func(_ string, l *pb.Login) bool { return l.ExpiresMs <= m.now })
 
 	r := m.dispatchCommand(c)
 	r.Events = m.events

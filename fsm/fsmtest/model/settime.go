@@ -58,6 +58,9 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 	for _, c := range m.caps {
 		past(&c.Created, &c.Revoked)
 	}
+	for _, l := range m.logins {
+		l.ExpiresMs -= by
+	}
 	for _, w := range m.workers {
 		past(&w.FirstSeen)
 		if w.Pause != nil {

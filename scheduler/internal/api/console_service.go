@@ -110,7 +110,7 @@ func (s *consoleService) Attach(stream pb.ConsoleService_AttachServer) error {
 	if worker.Send(first) == nil {
 		passMessages(stream, worker)
 	}
-	if s.Guard.IsRevoked(auth.From(ctx).Capability) {
+	if s.Guard.HasLostAccess(ctx) {
 		_ = worker.Send(&pb.ConsoleMessage{HangUp: true}) // if this fails, the worker gives up on the client later
 	}
 	return errConsoleBroken

@@ -188,8 +188,10 @@ func (f *Forwarder) outgoingContext(ctx context.Context) context.Context {
 	if known := auth.From(ctx).Cluster; known != "" {
 		pairs = append(pairs, reason.MetaKnownAs, known)
 	}
-	for _, v := range metadata.ValueFromIncomingContext(ctx, reason.MetaAuthorization) {
-		pairs = append(pairs, reason.MetaAuthorization, v)
+	for _, key := range []string{reason.MetaAuthorization, reason.MetaLogin} {
+		for _, v := range metadata.ValueFromIncomingContext(ctx, key) {
+			pairs = append(pairs, key, v)
+		}
 	}
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(pairs...))
 }

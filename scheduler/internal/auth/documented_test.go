@@ -54,6 +54,7 @@ var accessRows = map[string][]string{
 	"read the nodes' own logs, collect diagnostics": {pb.Membership_ReadNodeLog_FullMethodName, pb.Membership_Diagnose_FullMethodName},
 	"capabilities: create, list, revoke; remove clients; share their jobs": {
 		pb.AdminService_CreateCapability_FullMethodName, pb.AdminService_ListCapabilities_FullMethodName,
+		pb.AdminService_SetIssuerKeys_FullMethodName,
 		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName, pb.AdminService_ShareJobs_FullMethodName,
 	},
 	"save snapshots":    {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName, pb.BackupService_ReportAgent_FullMethodName},
@@ -109,7 +110,7 @@ func TestManualHasWhoMayDoWhat(t *testing.T) {
 		t.Errorf("the table has %d rows, want %d", rows, len(accessRows))
 	}
 	for method, may := range auth.Table() {
-		may &^= auth.Node
+		may &^= auth.Node | auth.Anonymous
 		if may != told[method] {
 			t.Errorf("%s is for %v; the manual says %v", method, may, told[method])
 		}

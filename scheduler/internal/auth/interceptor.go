@@ -14,6 +14,12 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	if err != nil {
 		return nil, err
 	}
+	if login, ok := req.(*pb.LogInRequest); ok {
+		if err := checkLoginRequest(login); err != nil {
+			g.auditRefusal(id, info.FullMethod, err)
+			return nil, err
+		}
+	}
 	return next(With(ctx, id), req)
 }
 

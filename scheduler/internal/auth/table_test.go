@@ -100,7 +100,13 @@ func TestTableIsEnforcedForEveryKind(t *testing.T) {
 			may, _ := Allowed(name)
 			err := callMethod(contextWithToken(t, tokens[kind]), conn, name, m)
 			let := status.Code(err) == codes.Unimplemented
-			if let != (may&kind != 0) {
+			if name == pb.AdminService_LogIn_FullMethodName { // every caller is anonymous, and only its request is checked
+				if may != Anonymous || !strings.Contains(err.Error(), "no JSON Web Token") {
+					t.Errorf("an empty login by %v: the table says %v (%v)", kind, may, err)
+				}
+				continue
+			}
+			if let != (may&kind != 0) || may&Anonymous != 0 {
 				t.Errorf("%s by %v: let through %v, the table says %v (%v)", name, kind, let, may, err)
 			}
 			if !let && !strings.Contains(err.Error(), "weir cap create") && !strings.Contains(err.Error(), "weir tls cert create") && kind != 0 {

@@ -128,7 +128,7 @@ func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, name
 		}
 	}
 	return func(c capability.Capability) (capability.Capability, error) {
-		if c.Param(capability.ParamKind) != "submit" {
+		if c.Param(capability.ParamKind) != "submit" && !c.IsPublic() {
 			return c, nil
 		}
 		pinned, err := WithPins(pins)(c)

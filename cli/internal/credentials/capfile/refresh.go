@@ -63,6 +63,9 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c ca
 	if err != nil {
 		return c, err
 	}
+	if c.IsPublic() {
+		return o.refreshPublicLine(ctx, e, c)
+	}
 	list, err := o.ListMembers(ctx, e, c)
 	if err != nil {
 		return c, err
@@ -71,15 +74,10 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c ca
 	if err != nil {
 		return c, err
 	}
-	if o.KeepAddresses || (c.NamesBalancer() && !o.NoBalancer) {
+	if o.keepsAddresses(c) {
 		return c.At(c.Addrs(), pins)
 	}
-	var addresses []string
-	for _, m := range list.Members {
-		if !slices.Contains(addresses, m.Address) {
-			addresses = append(addresses, m.Address)
-		}
-	}
+	addresses := listAddresses(list)
 	if o.NoBalancer {
 		c, err = c.WithValues(capability.ParamVia)
 	} else {
@@ -89,6 +87,20 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c ca
 		return c, err
 	}
 	return c.At(addresses, pins)
+}
+
+func (o RefreshOptions) keepsAddresses(c capability.Capability) bool {
+	return o.KeepAddresses || (c.NamesBalancer() && !o.NoBalancer)
+}
+
+// listAddresses returns the members' addresses, each once.
+func listAddresses(list *pb.ListMembersReply) (addresses []string) {
+	for _, m := range list.Members {
+		if !slices.Contains(addresses, m.Address) {
+			addresses = append(addresses, m.Address)
+		}
+	}
+	return addresses
 }
 
 // addAliases appends to addresses any other address in the capability at which a cluster member
