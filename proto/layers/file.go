@@ -20,11 +20,15 @@ const (
 	// MissedHistoryWarning begins the warning for a job in which MissedHistory has appeared.
 	MissedHistoryWarning = "git needed files that were not sent, so a tool that ran git may have checked nothing; "
 	// MissedHistoryAdvice ends that warning.
-	MissedHistoryAdvice = "--git-history all sends older files; see docs/reference/exec.md#git"
+	MissedHistoryAdvice = "--git-history all sends older files; " + MissedHistoryDocs
+	// WithheldAdvice takes its place for a .git with HeldBack, since the flag does not send those files.
+	WithheldAdvice = "weir withholds a file that was committed and deleted again until you have pushed that commit; " + MissedHistoryDocs
+	// MissedHistoryDocs names the page that explains what git lacks.
+	MissedHistoryDocs = "see docs/reference/exec.md#git"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
-	// LackedHistory appears beside MissedHistory if the sent history refers to that object, and --git-history all
-	// would have sent it. A command that has lacked such an object does not succeed.
+	// LackedHistory appears beside MissedHistory if the sent history refers to that object. A command
+	// that has lacked such an object does not succeed.
 	LackedHistory = "weir-lacked-history"
 	// MissedBy and LackedBy begin the names of the files that appear just before MissedHistory and LackedHistory. The
 	// rest of the name is the asking git's WEIR_JOB_ID, which may be empty.

@@ -67,15 +67,16 @@ func checkLackedObjects(r *runner) {
 		for i in 1 2 3; do git add a; git commit -qm $i; echo $i >a; done; cd ..; git submodule add ./lib`, 0)
 	const hidden = " -- sh -c 'git -C lib cat-file -s HEAD~2:a 2>&-; true'"
 	const failure = "the command exited with 0, but git needed files that were not sent"
-	r.checkScript("weir run --ci auto"+hidden, 1, failure, "--git-history all")
-	r.checkScript("weir exec"+hidden, 255, failure, "--git-history all")
-	r.checkScript("weir exec -- true", 0)
+	const atDesk = "export GITHUB_ACTIONS=; "
+	r.checkScript("weir run -- git -C lib cat-file -s HEAD~2:a", 0, "\n9000000\n")
+	r.checkScript(atDesk+"weir run --ci github"+hidden, 1, failure, "--git-history all")
+	r.checkScript(atDesk+"weir exec"+hidden, 255, failure, "--git-history all")
+	r.checkScript(atDesk+"weir exec -- true", 0)
 	for range 2 {
-		r.checkScript("weir exec --prepare 'git -C lib cat-file -s HEAD~2:a || true' -- true", 255, "did not run: it exited with 0")
+		r.checkScript(atDesk+"weir exec --prepare 'git -C lib cat-file -s HEAD~2:a || true' -- true", 255, "did not run: it exited with 0")
 	}
-	r.checkScript("echo 'git -C lib cat-file -s HEAD~2:a; true' | weir shell", 0, "git needed files")
-	r.checkScript("weir run --ci auto -- sh -c '! git -C lib cat-file -e "+strings.Repeat("7", 40)+"'", 0, "::warning title=weir::git needed files")
-	r.checkScript("weir run --ci auto --git-history all -- git -C lib cat-file -s HEAD~2:a", 0, "\n9000000\n")
-	r.checkScript("weir exec --git-history all -- git -C lib cat-file -s HEAD~2:a", 0, "9000000\n")
+	r.checkScript(atDesk+"echo 'git -C lib cat-file -s HEAD~2:a; true' | weir shell", 0, "git needed files")
+	r.checkScript(atDesk+"weir run --ci github -- sh -c '! git -C lib cat-file -e "+strings.Repeat("7", 40)+"'", 0, "::warning title=weir::git needed files")
+	r.checkScript(atDesk+"weir exec --git-history all -- git -C lib cat-file -s HEAD~2:a", 0, "9000000\n")
 	r.checkScript("weir run --git-history all --include-git=false -- true", 2, "needs a .git")
 }

@@ -31,7 +31,18 @@ type intendedDifference struct {
 	changelog string // the reason, as CHANGELOG.md gives it
 }
 
-var intendedDifferences = []intendedDifference{}
+var intendedDifferences = listForSituations(
+	intendedDifference{release: "0.13.0", aspects: []string{"git log --format=%H%d"}, changelog: "a job gets the commits of all pushed refs"},
+	pushedCommit, dirtyTree, unpushedCommit, unpushedDeletion, pushedMerge)
+
+// listForSituations returns a copy of a difference for each situation.
+func listForSituations(d intendedDifference, situations ...situation) (list []intendedDifference) {
+	for _, s := range situations {
+		d.situation = s
+		list = append(list, d)
+	}
+	return list
+}
 
 func TestReplayGivesTheResultsOfTheLastRelease(t *testing.T) {
 	testenv.Slow(t, "runs two clusters as processes, one of the last release")

@@ -223,8 +223,8 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`echo 0 >old && echo 1 >a` + commitAll + ` && git rm -q old` + commitAll + ` && echo 2 >a` + commitAll)
 			w.expect(`weir exec -- git restore --source=HEAD~2 . || cat a`, result{Out: "2\n", Err: "git has lacked history"})
 			w.expect(`weir exec -- sh -c '{ echo; git show HEAD~2:old; } >a' || cat a`, result{Out: "2\n", Err: "git has lacked history"})
-			w.expect(`weir exec -- sh -c 'git show HEAD~2:old 2>&- || true'`, result{Err: "may have checked nothing; weir has held back old: a file that"})
-			w.expect(`weir run -- sh -c 'git show HEAD~2:old 2>&- || true' 2>&1 | grep -c 'may have checked nothing; weir has held back old'`,
+			w.expect(`weir exec -- sh -c 'git show HEAD~2:old 2>&- || true'`, result{Code: 255, Err: "may have checked nothing; weir withholds a file that"})
+			w.expect(`weir run -- sh -c 'git show HEAD~2:old 2>&-' 2>&1 | grep -c 'may have checked nothing; weir has held back old'`,
 				result{Out: "1\n"})
 		},
 		"keeps files whose filter git lacks, and says that the index stays": func(w *world) {

@@ -40,7 +40,10 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	_, _ = fmt.Fprintln(out, "Running "+line) // a broken log is reported when its last line is written
 	t.Console.ShowNotice("running " + line)
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
-	outcome = verdict.JudgePrepare(verdict.Flaws{HasLackedHistory: a.hasLackedHistory(outcome)}, outcome)
+	if a.hasLackedHistory(outcome) {
+		flaws := verdict.Flaws{HasLackedHistory: true, HasWithheldFiles: t.Files.Workspace().HasWithheldFiles(a.tree)}
+		outcome = verdict.JudgePrepare(flaws, outcome)
+	}
 	hasSucceeded := ctx.Err() == nil && err == nil && outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	endPrepare(hasSucceeded)
 	switch {

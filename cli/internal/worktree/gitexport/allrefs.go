@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
-// This file adds what Scope.AllRefs asks for. The additions never count towards the limits of the
-// usual history, so that a stale branch takes nothing away from HEAD.
+// This file adds the refs other than HEAD and the default branch. The additions never count towards the limits of
+// HEAD's history, so that a stale branch takes nothing away from HEAD.
 
 // maxFetchedBases is how many commits a fetch may have named, so that each counts as a base.
 const maxFetchedBases = 8
@@ -19,9 +19,11 @@ const maxFetchedBases = 8
 type ref struct {
 	name, object string
 	target       string // the ref that a symbolic ref points to
+	// For an annotated tag, these describe the object that it points to.
+	taggedObject, taggedType string
 }
 
-// additions is the part of a history that only Scope.AllRefs sends.
+// additions is the part of a history that only the other refs reach.
 type additions struct {
 	tips     []string // the bases, and what the refs and FETCH_HEAD point to; the repository may lack some
 	objects  []string // those of the tips and shallow roots that the usual history lacks
@@ -66,7 +68,7 @@ var fullHash = lazyregexp.New(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
 // findBases returns the commits other than tips with which a build may compare HEAD.
 func (x *export) findBases(ctx context.Context, tips []string) ([]string, error) {
-	if !x.scope.AllRefs {
+	if !x.scope.RefFiles {
 		return nil, nil
 	}
 	bases := subtractIDs(keepIfFew(x.listFetchedTips(ctx)), x.memory.DroppedFetches)
@@ -102,7 +104,10 @@ func (x *export) resolveCommits(ctx context.Context, objects []string) ([]string
 // selectAdditions adds all other refs to the history of tips.
 func (x *export) selectAdditions(ctx context.Context, h *history, tips, bases []string) error {
 	// A shallow root without a ref is a commit that an earlier fetch has named by its hash.
-	otherRoots := subtractIDs(slices.Clone(h.shallowRoots), slices.Concat(h.commits, x.memory.DroppedRoots))
+	var otherRoots []string
+	if x.scope.RefFiles {
+		otherRoots = subtractIDs(slices.Clone(h.shallowRoots), slices.Concat(h.commits, x.memory.DroppedRoots))
+	}
 	h.added.tips = slices.Clone(bases)
 	for _, r := range x.refs.all {
 		h.added.tips = append(h.added.tips, r.object)
@@ -157,13 +162,13 @@ func (x *export) addOtherCommits(ctx context.Context, h *history, tips []string)
 	return nil
 }
 
-// addOtherRefs adds FETCH_HEAD, and the refs that addRefs has left out.
-func (x *export) addOtherRefs(files exportFiles, h *history) {
+// addOtherRefs adds FETCH_HEAD, and those of refs that addRefs has left out. addRefs has added tags.
+func (x *export) addOtherRefs(files exportFiles, refs []ref, tags []tag) {
 	hasTag := map[string]bool{}
-	for _, t := range h.tags {
+	for _, t := range tags {
 		hasTag[t.name] = true
 	}
-	for _, r := range x.refs.all {
+	for _, r := range refs {
 		switch {
 		case r.target != "":
 			files[r.name] = []byte("ref: " + r.target + "\n")

@@ -92,7 +92,7 @@ func compareAnswers(t *testing.T, job, runner string, questions ...string) {
 	}
 }
 
-var pullRequestScope = gitexport.Scope{AllRefs: true, Bases: []string{"release", strings.Repeat("1", 40)}}
+var pullRequestScope = gitexport.Scope{RefFiles: true, UnpushedRefs: true, Bases: []string{"release", strings.Repeat("1", 40)}}
 
 func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 	const merge, all = " +refs/pull/1/merge:refs/remotes/pull/1/merge", " '+refs/heads/*:refs/remotes/origin/*' '+refs/tags/*:refs/tags/*'"
@@ -151,9 +151,7 @@ func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
 	if first != usual || second != usual {
 		t.Errorf("the ids are %s and %s, want %s as without the refs", first, second, usual)
 	}
-	if askGit(job, "", "cat-file", "-e", strings.TrimSpace(askGit(runner, "", "rev-parse", "origin/stale"))) != "failed" {
-		t.Error("the usual export has a commit of another branch")
-	}
+	compareAnswers(t, job, runner, "log --remotes -p", "remote")
 	if whole, _ := send(gitexport.Scope{AllFiles: true}); whole == usual {
 		t.Error("a retry with all files would find the job that lacked them")
 	}
@@ -200,7 +198,7 @@ func TestWiderScopesSendNoStashAndNoWithdrawnFile(t *testing.T) {
 	store := uploadtest.NewStore(t)
 	runner := newForge(t).checkOut(`git clone -b fix $URL .; git checkout -b mine
 		echo secret >.env; commit added; rm .env; commit removed; git checkout fix; echo stashed >in/a; git stash`)
-	for _, scope := range uploadtest.SelectFirst(t, []gitexport.Scope{pullRequestScope, {AllRefs: true, AllFiles: true}}) {
+	for _, scope := range uploadtest.SelectFirst(t, []gitexport.Scope{pullRequestScope, {RefFiles: true, UnpushedRefs: true, AllFiles: true}}) {
 		r, err := upload.Send(t.Context(), store, upload.Options{Dir: runner, WithGit: true, GitScope: scope})
 		testenv.Must(t, err)
 		objects := askGit(store.UnpackTree(t, r.Layers), "", "cat-file", "--batch-all-objects", "--batch")

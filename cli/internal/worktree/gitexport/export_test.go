@@ -6,7 +6,7 @@ var (
 	MaxCommitsWithNames = &maxCommitsWithNames
 	MaxCommitsWithFiles = &maxCommitsWithFiles
 	MaxRefFilesBytes    = &maxRefFilesBytes
-	ScopeOfBases        = Scope{AllRefs: true, addedFiles: filesOfBases}
+	ScopeOfBases        = Scope{RefFiles: true, UnpushedRefs: true, addedFiles: filesOfBases}
 )
 
 const MaxOlderBytes = maxOlderBytes

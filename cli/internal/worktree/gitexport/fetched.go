@@ -47,13 +47,12 @@ func (r *refs) dropFetched(isDropped func(object string) bool) {
 // listFetchedTips returns the objects that the last git fetch has got from another repository. A CI
 // system often fetches a commit by its hash, and then no remote-tracking branch has it.
 func (x *export) listFetchedTips(ctx context.Context) (ids []string) {
-	idsBySource := map[string][]string{}
-	for _, f := range x.readFetchHead() {
-		idsBySource[f.source] = append(idsBySource[f.source], f.object)
-	}
-	for source, fetched := range idsBySource {
-		if !x.isOwnRepository(ctx, source) {
-			ids = append(ids, fetched...)
+	for _, f := range x.refs.fetchHead {
+		if _, ok := x.isOwnSource[f.source]; !ok {
+			x.isOwnSource[f.source] = x.isOwnRepository(ctx, f.source)
+		}
+		if !x.isOwnSource[f.source] {
+			ids = append(ids, f.object)
 		}
 	}
 	return ids

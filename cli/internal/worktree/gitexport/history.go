@@ -64,7 +64,7 @@ func (x *export) selectHistory(ctx context.Context) (*history, error) {
 	if err == nil && len(tips) > 0 {
 		err = x.selectCommits(ctx, h, tips, bases)
 	}
-	if err == nil && x.scope.AllRefs {
+	if err == nil {
 		err = x.selectAdditions(ctx, h, tips, bases)
 	}
 	return h, err
@@ -111,7 +111,7 @@ func (x *export) listForks(ctx context.Context, tips []string) (forks []string) 
 
 // limitCommits returns the option that limits git rev-list to count commits, unless the scope has no limits.
 func (x *export) limitCommits(count int) string {
-	if x.scope.AllFiles {
+	if x.hasAllFiles {
 		count = -1
 	}
 	return fmt.Sprint("--max-count=", count)
@@ -137,7 +137,7 @@ func (x *export) listOtherTips(tips []string) []string {
 // to about maxCommits, but keeps the commits where HEAD has left bases.
 func (x *export) listCommits(ctx context.Context, tips, bases []string) (map[string][]string, error) {
 	out, err := x.runGit(ctx, tips, "rev-list", "--parents", x.limitCommits(maxCommits+1), "--stdin")
-	if lines := strings.Split(strings.TrimSpace(out), "\n"); err == nil && len(lines) > maxCommits && !x.scope.AllFiles {
+	if lines := strings.Split(strings.TrimSpace(out), "\n"); err == nil && len(lines) > maxCommits && !x.hasAllFiles {
 		oldest, _, _ := strings.Cut(lines[maxCommits], " ")
 		out, err = x.runGit(ctx, slices.Concat(tips, x.findCut(ctx, slices.Concat(tips, bases), oldest)), "rev-list", "--parents", "--stdin")
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-func TestOnlyObjectsThatAWiderScopeSendsAreALack(t *testing.T) {
+func TestOnlyObjectsOfTheSentHistoryAreALack(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	defer func(withNames, withFiles int) {
 		*gitexport.MaxCommitsWithNames, *gitexport.MaxCommitsWithFiles = withNames, withFiles
@@ -47,11 +47,11 @@ func TestOnlyObjectsThatAWiderScopeSendsAreALack(t *testing.T) {
 			{command: "show HEAD~3:notes", isMissed: true, lacks: true}, // an older file
 			{command: "ls-tree HEAD~6", isMissed: true, lacks: true},    // an older directory
 			{command: "diff HEAD~3 HEAD~1", isMissed: true, lacks: true},
-			{command: "show HEAD~1:key", isMissed: true},
+			{command: "show HEAD~1:key", isMissed: true, lacks: true},
 			{command: "cat-file -e " + unknown, isMissed: true},
 			{command: "fetch --depth=1 weir " + unknown, isMissed: true}, // git waits for an answer to this request
 			{command: "show HEAD~3:notes", allFiles: true},
-			{command: "log --patch", allFiles: true, isMissed: true},
+			{command: "log --patch", allFiles: true, isMissed: true, lacks: true},
 		} {
 			r, err := upload.Send(t.Context(), store, upload.Options{Dir: dir, WithGit: true, GitScope: gitexport.Scope{AllFiles: c.allFiles}})
 			testenv.Must(t, err)
@@ -63,6 +63,10 @@ func TestOnlyObjectsThatAWiderScopeSendsAreALack(t *testing.T) {
 			_, lackedErr := os.Stat(filepath.Join(git.Dir, ".git", layers.LackedHistory))
 			if (err != nil) != c.isMissed || (missedErr == nil) != c.isMissed || (lackedErr == nil) != c.lacks {
 				t.Errorf("%s: %+v: git has ended with %v; the marks: %v, %v\n%s", format, c, err, missedErr, lackedErr, said)
+			}
+			needsWithheld := c.allFiles || strings.HasSuffix(c.command, ":key") || strings.HasPrefix(c.command, "diff")
+			if c.isMissed && strings.Contains(string(said), "--git-history all") == needsWithheld {
+				t.Errorf("%s: %+v: git has got the wrong advice:\n%s", format, c, said)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func (x *export) writePack(ctx context.Context, input []string, maxBytes int64, 
 		return err
 	}
 	args := []string{"-c", "pack.packSizeLimit=0", "-c", "pack.indexVersion=2", "--no-replace-objects", "pack-objects", "--quiet"}
-	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
+	if !x.scope.RefFiles { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
 		args = append(args, "--delta-base-offset")
 	}
 	packing, stop := context.WithCancelCause(ctx)

@@ -119,7 +119,7 @@ func TestTipsOfALongHistoryComeWithoutWithdrawnFiles(t *testing.T) {
 	store := uploadtest.NewStore(t)
 	runner := newForge(t).checkOut(`git clone $URL .; git checkout -b mine; echo secret >.env; commit added; git tag leak
 		rm .env; commit removed; git checkout main`)
-	job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{AllRefs: true}})
+	job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{RefFiles: true, UnpushedRefs: true}})
 	compareAnswers(t, job, runner, "diff HEAD v1", "diff HEAD v1.1", "diff HEAD nested", "diff HEAD origin/fix", "diff HEAD mine", "show leak:in/a")
 	if objects := readAllObjects(job); strings.Contains(objects, "secret") || strings.Contains(objects, "in s1") {
 		t.Errorf("the job has a withdrawn or an older file: %q", objects)
@@ -133,7 +133,7 @@ func TestPartialCloneFetchesNothingForTips(t *testing.T) {
 		runner := f.checkOut("git clone --filter=" + filter + " -b fix $URL .; git checkout main; git branch -rd origin/stale")
 		sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.ScopeOfBases})
 		before := readAllObjects(runner)
-		job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{AllRefs: true}})
+		job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{RefFiles: true, UnpushedRefs: true}})
 		if readAllObjects(runner) != before {
 			t.Errorf("%s: the clone has fetched objects", filter)
 		}

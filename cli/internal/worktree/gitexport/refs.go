@@ -31,9 +31,10 @@ type refs struct {
 	tags       []tag
 	objects    map[string]string // of all listed refs, sent or not, by their full names
 
-	// These are empty without Scope.AllRefs, and are no part of listing.
-	all     []ref
-	fetched []fetchedRef
+	// These are no part of listing.
+	all       []ref
+	fetched   []fetchedRef
+	fetchHead []fetchedRef // fetched, with the lines that are not sent
 }
 
 // repositoryFacts is what git rev-parse says about a repository.
@@ -48,8 +49,6 @@ type repositoryFacts struct {
 type listedRef struct {
 	ref
 	upstream string
-	// For an annotated tag, these describe the object that it points to.
-	taggedObject, taggedType string
 }
 
 type tag struct {
@@ -76,15 +75,13 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	}
 	r.branch = ReadBranch(ctx, x.from)
 	r.chooseRefs(listed)
-	all := dropStash(listed)
-	r.objects = make(map[string]string, len(all))
-	for _, each := range all {
+	r.all = dropStash(listed)
+	r.objects = make(map[string]string, len(r.all))
+	for _, each := range r.all {
 		r.objects[each.name] = each.object
 	}
-	if x.scope.AllRefs {
-		r.all = all
-		r.fetched = x.readFetchHead()
-	}
+	r.fetchHead = x.readFetchHead()
+	r.fetched = slices.Clone(r.fetchHead)
 	r.head = r.branches[r.branch]
 	if r.head == "" && r.shortHead != "" {
 		out, err := x.runGit(ctx, nil, "rev-parse", "--verify", "HEAD")
@@ -124,23 +121,16 @@ func (x *export) readRepositoryFacts(ctx context.Context) (repositoryFacts, erro
 	return facts, nil
 }
 
-// listRefs returns the tags, the local branches and those of origin. With Scope.AllRefs it returns all refs.
 func (x *export) listRefs(ctx context.Context) (listed []listedRef, err error) {
-	args := []string{"for-each-ref", "--format=%(refname) %(objectname) %(symref) %(upstream) %(*objectname) %(*objecttype)"}
-	if !x.scope.AllRefs {
-		args = append(args, "refs/tags", "refs/heads", "refs/remotes/origin")
-	}
-	out, err := x.runGit(ctx, nil, args...)
+	out, err := x.runGit(ctx, nil, "for-each-ref", "--format=%(refname) %(objectname) %(symref) %(upstream) %(*objectname) %(*objecttype)")
 	if err != nil {
 		return nil, err
 	}
 	for line := range strings.Lines(out) {
 		fields := strings.Split(strings.TrimSuffix(line, "\n"), " ")
 		listed = append(listed, listedRef{
-			ref:          ref{name: fields[0], object: fields[1], target: fields[2]},
-			upstream:     fields[3],
-			taggedObject: fields[4],
-			taggedType:   fields[5],
+			ref:      ref{name: fields[0], object: fields[1], target: fields[2], taggedObject: fields[4], taggedType: fields[5]},
+			upstream: fields[3],
 		})
 	}
 	return listed, nil

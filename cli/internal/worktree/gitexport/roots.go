@@ -31,7 +31,7 @@ func (x *export) recallRoots(ctx context.Context, last refMemory) error {
 	m := &x.memory
 	oldest, newest := readCloneTimes(filepath.Dir(x.refs.shallowFile))
 	m.ChangedAt = newest
-	if !x.scope.AllRefs || len(m.Roots) == 0 {
+	if !x.scope.RefFiles || len(m.Roots) == 0 {
 		return nil
 	}
 	if seenAt := cmp.Or(last.ChangedAt, last.FetchedAt); seenAt != 0 && oldest > seenAt {

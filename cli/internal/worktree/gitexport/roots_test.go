@@ -30,7 +30,7 @@ func (k keptExport) updateAfter(script string) gitexport.Summary {
 	k.runScript(k.runner, script)
 	repositories, err := gitexport.ReadRepositories(k.Context(), k.runner, []string{""})
 	testenv.Must(k, err)
-	_, summary, err := gitexport.Update(k.Context(), k.findJobDir(), repositories, gitexport.Scope{AllRefs: true}, nil)
+	_, summary, err := gitexport.Update(k.Context(), k.findJobDir(), repositories, gitexport.Scope{RefFiles: true, UnpushedRefs: true}, nil)
 	testenv.Must(k, err)
 	return summary
 }

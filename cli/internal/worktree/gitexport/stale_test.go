@@ -18,16 +18,16 @@ func TestOnlyPushedRefsAreAdded(t *testing.T) {
 	desk := f.checkOut(`git clone $URL .; git branch shared origin/fix; git checkout -b mine; commit private
 		git tag -am 1 inner; git tag -am 2 outer inner; git notes add -m private v1; git symbolic-ref refs/alias refs/heads/mine
 		git tag blob $(echo private | git hash-object -w --stdin); git checkout main; commit current; git fetch . mine`)
-	sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{AllRefs: true}})
+	sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{RefFiles: true, UnpushedRefs: true}})
 	for _, allFiles := range []bool{false, true} {
-		job := sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{AllRefs: true, OnlyPushed: true, AllFiles: allFiles}})
+		job := sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{RefFiles: true, AllFiles: allFiles}})
 		compareAnswers(t, job, desk, "log --no-notes -p --remotes main shared nested", "rev-list --all --quiet")
 		if strings.Contains(readAllObjects(job), "private") {
 			t.Errorf("the job has private work, and these refs:\n%s", askGit(job, "", "for-each-ref"))
 		}
 	}
 	f.runScript(desk, "git push origin mine")
-	compareAnswers(t, sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{AllRefs: true, OnlyPushed: true}}), desk, "show mine outer")
+	compareAnswers(t, sendRepository(t, store, upload.Options{Dir: desk, GitScope: gitexport.Scope{RefFiles: true}}), desk, "show mine outer")
 }
 
 func TestKeptExportDropsStaleObjects(t *testing.T) {
@@ -55,7 +55,7 @@ func TestKeptExportDropsStaleObjects(t *testing.T) {
 		runner := t.TempDir()
 		for i, script := range append(c.steps, "true") {
 			f.runScript(runner, script)
-			job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{AllRefs: c.isCI}})
+			job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{RefFiles: c.isCI, UnpushedRefs: c.isCI}})
 			if has := strings.Contains(readAllObjects(job), "private"); has != (i < len(c.steps)-1) {
 				t.Errorf("%s: after %q, the job has the private object: %v", name, script, has)
 			}
@@ -78,7 +78,7 @@ func TestKeptExportSendsOnlyTheChange(t *testing.T) {
 		{false, "--depth 1", "git fetch --depth 1; git reset --hard origin/main"},
 		{false, "--depth 2", "git commit --amend -m $$"},
 	} {
-		o := upload.Options{Dir: f.checkOut("git clone " + c.clone + " $URL ."), GitScope: gitexport.Scope{AllRefs: c.isCI}}
+		o := upload.Options{Dir: f.checkOut("git clone " + c.clone + " $URL ."), GitScope: gitexport.Scope{RefFiles: c.isCI, UnpushedRefs: c.isCI}}
 		sendRepository(t, store, o)
 		store.Sent = 0
 		for range 3 {

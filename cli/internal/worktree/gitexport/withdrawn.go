@@ -82,7 +82,7 @@ func (x *export) diffUnpushed(ctx context.Context, l *objectList, h *history, co
 	if x.sendsUnpushedTips(l) { // an old tag's files are sent too
 		count += len(h.commits)
 	}
-	unpushed, err := x.listUnpushed(ctx, commits, h.shallowRoots, "--parents", x.limitCommits(count))
+	unpushed, err := x.listRange(ctx, commits, x.listPushedTips(ctx), "--parents", x.limitCommits(count))
 	if err != nil || unpushed == "" {
 		return &fileChanges{}, err
 	}
@@ -116,9 +116,7 @@ func (x *export) digestPushed(ctx context.Context) string {
 	if _, err := os.Stat(filepath.Join(x.to, layers.HeldBack)); err != nil {
 		return ""
 	}
-	// Ignore the error: the digest then changes, and diffUnpushed reports damaged refs.
-	remoteTips, _ := x.runGit(ctx, nil, "rev-parse", "--remotes")
-	return digestValues(remoteTips, slices.Sorted(slices.Values(x.listFetchedTips(ctx))))
+	return digestValues(x.listPushedTips(ctx))
 }
 
 // fileChanges says what some commits have done to files. Names are as git quotes them.

@@ -44,7 +44,11 @@ func (f Facts) checkHistory(o *pb.Outcome, what string) *pb.Outcome {
 	if o.GetKind() != succeeded || !f.Flaws.HasLackedHistory {
 		return o
 	}
-	failure := f.newFailure(what + ", but " + layers.MissedHistoryWarning + layers.MissedHistoryAdvice)
+	advice := layers.MissedHistoryAdvice
+	if f.Flaws.HasWithheldFiles {
+		advice = layers.WithheldAdvice
+	}
+	failure := f.newFailure(what + ", but " + layers.MissedHistoryWarning + advice)
 	failure.Output = o.Output
 	return failure
 }

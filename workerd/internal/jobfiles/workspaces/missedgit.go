@@ -14,10 +14,10 @@ import (
 )
 
 // An uploaded .git may lack objects. When git needs one, a script from the client leaves layers.MissedHistory,
-// for which the user gets a warning. If the client could have sent the object, the script also leaves
+// for which the user gets a warning. If the job's history refers to the object, the script also leaves
 // layers.LackedHistory, and the command does not succeed.
 
-// CheckHistory reports whether git has lacked history that the client could have sent. The caller then fails the
+// CheckHistory reports whether git has lacked an object of its history. The caller then fails the
 // job, so no warning follows.
 func (a *Attempt) CheckHistory(t jobtree.Tree) (hasLacked bool) {
 	if a == nil {
@@ -31,16 +31,32 @@ func (a *Attempt) CheckHistory(t jobtree.Tree) (hasLacked bool) {
 			defer root.Close()
 			hasLacked = s.tracker.HasLackedHistory(root, s.command)
 		}
-	case a.tracker != nil:
-		hasLacked = hasLackMark(t, a.tracker.ListGitDirs())
 	default:
-		hasLacked = hasLackMark(t, a.gitDirs)
+		hasLacked = hasFileInGit(t, a.listGitDirs(), layers.LackedHistory)
 	}
 	a.hasFailedForHistory = hasLacked
 	return hasLacked
 }
 
-func hasLackMark(t jobtree.Tree, gitDirs []string) bool {
+// HasWithheldFiles reports whether the client has withheld files of the job's history.
+func (a *Attempt) HasWithheldFiles(t jobtree.Tree) bool {
+	if s := a.edits.Load(); s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return hasFileInGit(t, s.tracker.ListGitDirs(), layers.HeldBack)
+	}
+	return hasFileInGit(t, a.listGitDirs(), layers.HeldBack)
+}
+
+// listGitDirs returns the uploaded .git directories of a job that gets no edits.
+func (a *Attempt) listGitDirs() []string {
+	if a.tracker != nil {
+		return a.tracker.ListGitDirs()
+	}
+	return a.gitDirs
+}
+
+func hasFileInGit(t jobtree.Tree, gitDirs []string, name string) bool {
 	if len(gitDirs) == 0 {
 		return false
 	}
@@ -50,7 +66,7 @@ func hasLackMark(t jobtree.Tree, gitDirs []string) bool {
 	}
 	defer root.Close()
 	return slices.ContainsFunc(gitDirs, func(dir string) bool {
-		_, err := root.Lstat(dir + "/" + layers.LackedHistory)
+		_, err := root.Lstat(dir + "/" + name)
 		return err == nil
 	})
 }
@@ -64,7 +80,7 @@ func describeLackedObject(checkout *os.Root, gitDir string) string {
 		return layers.MissedHistoryWarning + layers.MissedHistoryAdvice
 	}
 	line, _, _ := strings.Cut(string(heldBack), "\n")
-	return layers.MissedHistoryWarning + strings.Replace(line, "weir: ", "weir has ", 1) + "; for others, " + layers.MissedHistoryAdvice
+	return layers.MissedHistoryWarning + strings.Replace(line, "weir: ", "weir has ", 1) + "; " + layers.MissedHistoryDocs
 }
 
 // warnOfLackedObject warns the user that git in the workspace needed objects that were not
