@@ -20,7 +20,8 @@ func newJobDownload(e *cmdenv.Env) *cobra.Command {
 		Use: "download ID DIR [PATTERN...]", Short: "Download a job's artifacts",
 		Long: "Download the artifacts of a finished job into a directory: all of them, or those that match the patterns. " +
 			"Files with the same names are replaced. Nothing is written outside the directory or into a .git, and links that " +
-			"lead outside are skipped. If a pattern matches nothing, the other files are downloaded and the exit code is 4.",
+			"lead outside are skipped. If a pattern matches nothing, the other files are downloaded and the exit code is 4. " +
+			"Without patterns, a CI step's own client and admins also get its changes, in .weir-changes.",
 		Example: "  weir job download 42 out\n  weir job download 42 . bin/app '**/junit.xml'",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -37,6 +38,9 @@ func newJobDownload(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
+				if len(patterns) == 0 {
+					return treesync.DownloadAll(c.Context(), e, cl, id, to)
+				}
 				return treesync.DownloadArtifacts(c.Context(), e, cl, id, to, patterns)
 			})
 		},

@@ -182,6 +182,9 @@ func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
 	if m.Kind == artifactsKind && s.level >= LeftOutLevel {
 		m.Manifest.LeftOutFiles = asked.GetManifest().GetLeftOutFiles()
 	}
+	if m.Kind == artifactsKind && s.level >= StepChangesLevel {
+		m.Manifest.Changes = copyManifestPart(asked.GetManifest().GetChanges())
+	}
 	if m.Kind == sourceKind {
 		if _, ok := s.Client(asked.GetClient()); !ok {
 			return nil, noClient(asked.GetClient())

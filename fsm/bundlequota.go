@@ -54,14 +54,16 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 	p, _ := s.Pool(b.Pool)
 	m := b.Manifest
 	limits := p.Limits()
+	bytes := max(m.Bytes, m.Changes.GetBytes()) // the limits apply to each part by itself
+	files := max(m.Files, m.Changes.GetFiles())
 	switch {
-	case m.Bytes > limits.MaxUploadBytes:
+	case bytes > limits.MaxUploadBytes:
 		return refusal(Full, "store %v: %s is over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
-			b, bytesize.Rounded(m.Bytes), p.Name, bytesize.Rounded(limits.MaxUploadBytes))
-	case m.Files > limits.MaxUploadFiles:
+			b, bytesize.Rounded(bytes), p.Name, bytesize.Rounded(limits.MaxUploadBytes))
+	case files > limits.MaxUploadFiles:
 		return refusal(Full, "store %v: %d files are over pool %s's limit of %d; "+
 			"select fewer files, or ask an operator to raise --max-upload-files",
-			b, m.Files, p.Name, limits.MaxUploadFiles)
+			b, files, p.Name, limits.MaxUploadFiles)
 	}
 	return nil
 }

@@ -19,7 +19,41 @@ const (
 )
 
 func hasFactsOfCIRun(o *pb.Outcome) bool {
-	return o.GetChangedSources() != nil || len(o.GetUnchangedCaches()) > 0
+	return o.GetChangedSources() != nil || len(o.GetUnchangedCaches()) > 0 || o.GetStepChanges() != nil
+}
+
+// StepChangesLevel is the feature level from which a CI step can store its changes beside its artifacts.
+const StepChangesLevel = 23
+
+func copyStepChanges(reported *pb.StepChanges) *pb.StepChanges {
+	if reported == nil {
+		return nil
+	}
+	return &pb.StepChanges{AreSent: reported.AreSent, Loss: clipAndCopy(reported.Loss, MaxReasonLen)}
+}
+
+func copyManifestPart(p *pb.ManifestPart) *pb.ManifestPart {
+	if p == nil {
+		return nil
+	}
+	return &pb.ManifestPart{Pieces: p.Pieces, IndexPieces: p.IndexPieces, Files: p.Files, Bytes: p.Bytes}
+}
+
+// CheckHasArtifacts refuses a bundle that holds nothing but the changes of a CI step.
+func (s *State) CheckHasArtifacts(b *Bundle) *Refusal {
+	j, ok := s.jobs.get(JobID(b.Job))
+	if !ok || b.Manifest.Changes == nil || b.Manifest.Files > 0 {
+		return nil
+	}
+	return refusal(NotFound, "job %d has no artifacts: %s", j.ID, explainMissingArtifacts(j))
+}
+
+// shownArtifacts returns a job's artifacts for its readers. The changes of a CI step alone are none.
+func shownArtifacts(j *Job) *pb.Artifacts {
+	if j.Outcome.GetStepChanges().GetAreSent() && j.Artifacts().GetFiles() == 0 {
+		return nil
+	}
+	return j.Artifacts()
 }
 
 // copyChangedSources copies the known fields of a report, and counts the files beyond the limits as unlisted.

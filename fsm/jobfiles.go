@@ -89,6 +89,9 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 	}
 	for _, id := range c.GetInputs() {
 		b, r := s.ArtifactsOf(JobID(id))
+		if r == nil {
+			r = s.CheckHasArtifacts(b)
+		}
 		if r != nil {
 			return nil, refusal(r.Kind, "--input %d: %s", id, r.Message)
 		}

@@ -270,7 +270,7 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
 		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(), LackedGitObject: c.GetLackedGitObject(),
-		ServerWait:     copyServerWait(c.GetServerWait()),
+		ServerWait: copyServerWait(c.GetServerWait()), StepChanges: copyStepChanges(c.GetStepChanges()),
 		ChangedSources: copyChangedSources(c.GetChangedSources()), UnchangedCaches: copyUnchangedCaches(c.GetUnchangedCaches()),
 	}
 }

@@ -64,6 +64,10 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		o.ChangedSources = nil
 		o.UnchangedCaches = nil
 	}
+	if s.level < StepChangesLevel && o.GetStepChanges() != nil {
+		o = proto.CloneOf(o)
+		o.StepChanges = nil
+	}
 	if s.level >= UsageLevel {
 		return o
 	}

@@ -6,6 +6,7 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -95,6 +96,9 @@ func CheckManifest(m *pb.Manifest) error {
 	switch {
 	case len(pieces) > MaxPieces:
 		return damagedf("it has %d pieces, and the limit is %d", len(pieces), MaxPieces)
+	case m.GetChanges() != nil:
+		artifacts, changes := SplitChanges(m)
+		return cmp.Or(CheckManifest(artifacts), CheckManifest(changes))
 	case m.GetIndexPieces() == 0 || int64(m.IndexPieces) >= int64(len(pieces)):
 		return damagedf("its manifest must list pieces of both the files and the index")
 	case m.Files < 0 || m.Bytes < 0:

@@ -33,7 +33,9 @@ type Reader struct {
 }
 
 // NewReader checks the manifest and returns a Reader for the bundle. It fetches nothing yet.
+// Of a CI step's bundle, it reads only the artifacts.
 func NewReader(m *pb.Manifest, fetch FetchFunc) (*Reader, error) {
+	m, _ = SplitChanges(m)
 	if err := CheckManifest(m); err != nil {
 		return nil, err
 	}

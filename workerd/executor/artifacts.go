@@ -71,6 +71,8 @@ func (e judged) runAndStoreFiles(ctx context.Context, t Task, out io.Writer) {
 
 	e.runBuild(ctx, t, c.log)
 	switch build := verdict.JudgeBuild(*f); {
+	case c.hasNothingToStore(t):
+		return
 	case c.isRescue:
 		c.rescueChanges(t.Console)
 	case build.HasResult():
@@ -126,8 +128,16 @@ func (c *collection) recordExit(o *pb.Outcome) {
 	c.exit.CompareAndSwap(nil, proto.CloneOf(o))
 }
 
+// hasNothingToStore reports whether the job is a CI step that has neither artifacts nor changes to send.
+func (c *collection) hasNothingToStore(t Task) bool {
+	return !c.job.StoresFiles && !t.Files.Workspace().SendsStepChanges()
+}
+
 // packArtifacts implements Task.CollectArtifacts. ctx is the attempt's context.
 func (c *collection) packArtifacts(ctx context.Context, t Task, from jobtree.Tree) {
+	if c.hasNothingToStore(t) {
+		return
+	}
 	if t.Files.Workspace().HasChanges() {
 		c.storing, c.endGracePeriod = withGracePeriod(ctx, t.Kill)
 	}
@@ -179,6 +189,9 @@ func (c *collection) storeArtifacts() {
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)
 	case c.err == nil && c.storing.Err() == nil:
 		c.writeLine(logtext.NoArtifacts + ": the build has left no files to take them from")
+	}
+	if c.err != nil && !c.job.StoresFiles && c.job.IsAtMostOnce { // the outcome does not say so
+		c.writeLine(logtext.Artifacts + "the command's changes were not stored: " + c.err.Error())
 	}
 }
 

@@ -22,7 +22,7 @@ func (e judged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		facts := t.Facts
 		t.OnExit = func(exit *pb.Outcome) { onExit(verdict.JudgeExit(*facts, exit)) }
 	}
-	if t.Facts.Job.StoresFiles {
+	if t.Facts.Job.StoresFiles || t.Spec.GetCiRun().GetReturnsChanges() {
 		e.runAndStoreFiles(ctx, t, out)
 	} else {
 		e.runBuild(ctx, t, out)

@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
@@ -26,7 +27,8 @@ func (c *collection) keepOffer(files *jobfiles.Attempt, f verdict.Facts) {
 	hasExited := exit.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || exit.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	// Long output becomes a part of the log, and only if the attempt is not interrupted.
 	hasShortResult := hasExited && len(exit.Output) <= longoutput.MaxInlineBytes
-	c.hasOffer = c.artifacts != nil && hasShortResult
+	needsFiles := c.job.StoresFiles || repeat.NeedsChanges(exit, c.job.IsAtMostOnce)
+	c.hasOffer = c.artifacts != nil && hasShortResult && needsFiles
 	if old, _ := files.Offer(); !c.hasOffer || (old != nil && proto.Equal(old.Exit, exit)) {
 		return
 	}

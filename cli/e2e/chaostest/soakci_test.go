@@ -99,7 +99,7 @@ func (j *ciJob) runLaterSteps() {
 	j.ledger.judgeResult(b, j.runStep(b, b.finishScript("$(cat program)", j.commit), "--input", string(first[1])))
 
 	j.runWrongStep("ci-in-earlier-cache", "", "--input", "--cache", "build")
-	j.runWrongStep("ci-changing-source", "echo changed >source; ", "--no-write-back")
+	j.runWrongStep("ci-losing-tag", "echo changed >source; git tag lost; ", "--no-write-back")
 }
 
 // runWrongStep runs a sound script in a step that must fail with an advice.

@@ -4,69 +4,8 @@ package citest
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 )
-
-func TestStepFailsIfTrackedChangesDoNotComeBack(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.commit(map[string]string{
-		".weir.yaml": "pool: " + pool + "\nartifact: [report]", ".gitignore": "*.o\nreport", "gen": "old", "other": "old",
-	})
-	const hasSucceeded = "the command itself has succeeded"
-	check := func(script string, code int, want ...string) string {
-		t.Helper()
-		return w.newRunner().checkScript(`step() { weir run --ci auto "$@"; }; `+script, code, want...)
-	}
-
-	check(`step -- sh -c 'echo new >gen'`, 1, hasSucceeded, "see that: gen\n", "::"+hasSucceeded, "--no-write-back", "pass --artifact report --artifact gen\n")
-	check(`weir job wait 1`, 0)
-	check(`step --artifact report --artifact gen -- sh -c 'echo new >gen'; grep new gen`, 0)
-	check(`step --no-write-back -- sh -c 'echo new >gen'; grep old gen`, 0)
-	check(`step --pass-exit-code -- sh -c 'echo new >gen'`, 255)
-	check(`step --at-most-once -- sh -c 'echo new >gen'`, 0, "::warning", "see that: gen")
-	check(`weir job wait "$(step --detach -- sh -c 'echo new >gen')"`, 0)
-	check(`weir run --ci none -- sh -c 'echo new >gen'`, 0)
-
-	for _, script := range []string{
-		`step --artifact gen -- rm gen`,
-		`step --artifact gen --download ../elsewhere -- sh -c 'echo new >gen'`,
-		`step --artifact '!gen' --artifact . -- sh -c 'echo new >gen'`,
-	} {
-		if log := check(script, 1, hasSucceeded); strings.Contains(log, "To get the changes back") {
-			t.Errorf("%s is told to use --artifact:\n%s", script, log)
-		}
-	}
-
-	// Neither times, modes, new files nor untracked files fail the step.
-	log := check(`echo old >mine; step --include mine --cache out -- sh -c \
-		'touch gen; chmod +x other; cp gen same; mv same gen; echo new >mine; touch added a.o report out/cached'`,
-		0, `do not come back: "added"`+"\n", "untracked files do not come back: mine\n")
-	if strings.Contains(log, hasSucceeded) {
-		t.Errorf("the step has found changes:\n%s", log)
-	}
-
-	const withInput = `first=$(step --detach --artifact gen --artifact made -- sh -c 'echo new | tee made >gen'); weir job wait "$first"; step --input "$first" `
-	if log := check(withInput+"-- true", 0); strings.Contains(log, "do not come back") {
-		t.Errorf("an input counts as a change:\n%s", log)
-	}
-	check(withInput+"-- sh -c 'echo newer >gen'", 1, "see that: gen\n")
-}
-
-// The cluster keeps the names of only some changed files.
-func TestStepWithManyChangedFiles(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	files := map[string]string{".weir.yaml": "pool: " + pool, "z-last": "old"}
-	for i := range 150 {
-		files[fmt.Sprint("gen", i)] = "old"
-	}
-	w.commit(files)
-	const step = `weir run --ci auto --artifact 'gen*' -- sh -c 'for f in gen* %s; do echo new >$f; done'`
-	w.newRunner().checkScript(fmt.Sprintf(step, ""), 0)
-	w.newRunner().checkScript(fmt.Sprintf(step, "z-last"), 1, "some of 51 files that the worker has not listed")
-}
 
 func TestCacheInCheckoutServesOneCommandOfCIJob(t *testing.T) {
 	t.Parallel()

@@ -172,6 +172,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	}
 	if spec.CiRun != nil {
 		spec.CiRun.ChecksSources = false
+		spec.CiRun.ReturnsChanges = false
 	}
 	spec.Artifacts = nil
 	spec.RequireArtifacts = false

@@ -32,6 +32,9 @@ func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPie
 	if err != nil {
 		return err
 	}
+	if err := c.checkPiece(p); err != nil {
+		return err
+	}
 	if err := s.admitDownload(ctx, c, p.bundle); err != nil {
 		return err
 	}

@@ -90,18 +90,18 @@ func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutP
 }
 
 // addSmallPieces returns a bundle's record with the pieces that this node has: all of a small bundle, or else
-// those of a small index.
-func (s *Service) addSmallPieces(ctx context.Context, b *fsm.Bundle) *pb.Bundle {
-	if b.InBucket || len(b.Manifest.Pieces) > maxSmallPieces || s.disk.recentFailure() != nil {
-		return b.Bundle
+// those of a small index. record is what the caller may see of b.
+func (s *Service) addSmallPieces(ctx context.Context, b *fsm.Bundle, record *pb.Bundle) *pb.Bundle {
+	if b.InBucket || len(record.Manifest.Pieces) > maxSmallPieces || s.disk.recentFailure() != nil {
+		return record
 	}
 	ctx, cancel := context.WithTimeout(ctx, timelimit.SmallFiles.At(s.RoundTrip))
 	defer cancel()
-	record := proto.CloneOf(b.Bundle)
-	record.SmallPieces = make([][]byte, len(b.Manifest.Pieces))
-	firstIndexPiece := len(b.Manifest.Pieces) - int(b.Manifest.IndexPieces)
+	record = proto.CloneOf(record)
+	record.SmallPieces = make([][]byte, len(record.Manifest.Pieces))
+	firstIndexPiece := len(record.Manifest.Pieces) - int(record.Manifest.IndexPieces)
 	room := int64(smallIndexBytes)
-	for i, piece := range slices.Backward(b.Manifest.Pieces) {
+	for i, piece := range slices.Backward(record.Manifest.Pieces) {
 		room -= piece.StoredBytes
 		isWanted := i >= firstIndexPiece || b.Stored <= smallBundleBytes
 		if isWanted && room >= 0 {

@@ -20,11 +20,11 @@ func TestSmallPiecesAreCheckedBothWays(t *testing.T) {
 	if !n.storeSmallPieces(t.Context(), b, [][]byte{[]byte("right")}) {
 		t.Fatal("the right piece was not stored")
 	}
-	if got := n.addSmallPieces(t.Context(), b).SmallPieces; string(got[0]) != "right" || b.SmallPieces != nil {
+	if got := n.addSmallPieces(t.Context(), b, b.Bundle).SmallPieces; string(got[0]) != "right" || b.SmallPieces != nil {
 		t.Errorf("the reply has %q, and the state %q", got, b.SmallPieces)
 	}
 	n.writePiece(pieceID{b, 0}, "wrong")
-	if got := n.addSmallPieces(t.Context(), b).SmallPieces; got[0] != nil {
+	if got := n.addSmallPieces(t.Context(), b, b.Bundle).SmallPieces; got[0] != nil {
 		t.Errorf("the reply has the damaged piece %q", got)
 	}
 }

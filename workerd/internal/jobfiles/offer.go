@@ -1,6 +1,7 @@
 package jobfiles
 
 import (
+	"cmp"
 	"context"
 	"os"
 
@@ -41,8 +42,8 @@ func (art *Artifacts) KeepOffer(exit, result *pb.Outcome, isDeployment bool) err
 		Cluster: a.grant.Cluster, Job: a.grant.Proof.GetJob(), Lease: a.grant.Proof.GetLease(),
 		Exit: exit, Result: result, IsDeployment: isDeployment,
 	}
-	if art.Content != nil {
-		o.Manifest = art.Content.Manifest
+	if content := cmp.Or(art.WithChanges, art.Content); content != nil {
+		o.Manifest = content.Manifest
 	}
 	result.LackedGitObject = a.workspace.HasLackedGitObject()
 	a.offer = o // Even if the disk is full, this process can still offer them.

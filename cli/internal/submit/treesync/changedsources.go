@@ -21,46 +21,36 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// On a plain runner, later steps see what a command has changed: git diff --exit-code fails, and an archive has the
-// stamped sources. A job's changes come back only as artifacts, since a worker must not be able to change scripts
-// that the runner later runs with its secrets. So a step fails if a tracked file has changed and has not come back.
+// A step with a secret stores no changes, since they may hold credentials. Its outcome names the sources that it has
+// changed, and only those that are artifacts come back.
 
-// CheckChangedSources returns an error if a job that has succeeded has changed tracked files, and the working tree
-// now lacks those changes. Call it after the download. For a job that runs at most once it only warns, so that
-// nobody retries a deployment for them.
-func (o *FileOptions) CheckChangedSources(ctx context.Context, e *cmdenv.Env, spec *pb.JobSpec, job *pb.Job) error {
+// checkChangedSources returns the loss of a step that has stored no changes, if it has changed tracked files that the
+// working tree now lacks. Call it after the download.
+func (o *FileOptions) checkChangedSources(ctx context.Context, e *cmdenv.Env, job *pb.Job) stepLoss {
 	changed := job.GetOutcome().GetChangedSources()
-	if changed == nil || !spec.GetCiRun().GetChecksSources() {
-		return nil
+	if changed == nil {
+		return stepLoss{}
 	}
 	lost, err := o.findLostChanges(ctx, changed)
 	if len(lost.untracked) > 0 {
 		e.PrintStatus("the command's changes of these untracked files do not come back: %s", ui.ListNames(lost.untracked))
 	}
-	var problem string
-	switch {
-	case err != nil:
-		problem = "weir cannot tell whether it has changed tracked files: " + ui.Clean(err.Error())
-	case len(lost.tracked) > 0 || lost.unlisted > 0:
-		problem = "it has changed or deleted tracked files, and later steps would not see that: " + lost.describeLoss()
-	default:
-		return nil
+	if err != nil {
+		return stepLoss{problem: "weir cannot tell whether it has changed tracked files: " + ui.Clean(err.Error())}
 	}
-	text := "the command itself has succeeded, but " + problem
-	if spec.AtMostOnce {
-		e.WarnOnRunPage(text)
-		return nil
+	if len(lost.tracked) == 0 && lost.unlisted == 0 {
+		return stepLoss{}
 	}
-	if flags := o.proposeArtifacts(lost); err == nil && flags != "" {
-		text += "\nTo get the changes back, pass " + flags
+	advice := "A step with a secret brings back only its artifacts."
+	if job.Outcome.StepChanges == nil {
+		advice = olderClusterAdvice
+	}
+	if flags := o.proposeArtifacts(lost); flags != "" {
+		advice += "\nTo get the changes back, pass " + flags
 	} else if !o.downloadsInPlace {
-		text += "\nWith --download, artifacts do not return to their own paths."
+		advice += "\nWith --download, artifacts do not return to their own paths."
 	}
-	text += "\nIf no later step checks or uses them, add --no-write-back to drop the changes. Otherwise that check can join this command."
-	if e.CI != nil {
-		e.CI.Cause = text
-	}
-	return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, errors.New(text))
+	return stepLoss{problem: "it has changed or deleted tracked files, and later steps would not see that: " + lost.describeLoss(), advice: advice}
 }
 
 // lostChanges are the changes of a job that the working tree lacks.

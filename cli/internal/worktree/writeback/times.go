@@ -144,3 +144,6 @@ func (w *writeBack) touchFiles(touched []*pb.FileTime) {
 		w.isTouched[name] = true
 	}
 }
+
+// Now returns the NewestTime for a working tree that no person edits.
+func Now() NewestTime { return NewestTime{Time: time.Now(), isNow: true} }

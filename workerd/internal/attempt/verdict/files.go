@@ -9,9 +9,15 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
+
+// needsFiles reports whether the result of a job whose command has ended with o includes stored files.
+func (f Facts) needsFiles(o *pb.Outcome) bool {
+	return f.Job.StoresFiles || repeat.NeedsChanges(o, f.Job.IsAtMostOnce)
+}
 
 // findRefusal returns why the job itself is at fault for its files, or nil. kind is that of its build.
 func (f Facts) findRefusal(kind pb.OutcomeKind) error {

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
@@ -57,4 +58,32 @@ func openChecked(root *os.Root, name string) (io.ReadCloser, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// AddStepChanges packs the changes of a CI step, which are in r.StepChanges, as a second bundle behind the artifacts.
+// After an error, p still has the artifacts.
+func (p *Packed) AddStepChanges(ctx context.Context, r Request) error {
+	changes := &packer{Request: Request{Changes: r.StepChanges, Limits: r.Limits, Store: r.Store}, Packed: &Packed{}}
+	defer changes.Close()
+	if err := changes.packWithChanges(ctx, selected{Selection: &bundle.Selection{}}); err != nil {
+		return err
+	}
+	first := p.Content
+	if first == nil {
+		root, err := nofollow.OpenRoot(r.StepChanges.Root, r.StepChanges.Checkout)
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		if err := (&packer{Request: r, Packed: p}).packSelection(ctx, selected{root: root, Selection: &bundle.Selection{}}); err != nil {
+			return err
+		}
+		first = p.Content
+		p.Content = nil
+	}
+	both, err := first.WithChanges(changes.Content)
+	if err == nil {
+		p.WithChanges = both
+	}
+	return err
 }

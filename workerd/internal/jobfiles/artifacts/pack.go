@@ -33,6 +33,7 @@ type Request struct {
 	Limits      bundle.Limits
 	Store       *dirstore.Store // for scratch files
 	Changes     *Changes        // the job's workspace changes to pack too; nil: none
+	StepChanges *Changes        // for Packed.AddStepChanges; nil: none
 	Secrets     [][]byte        // values that the summary of test reports must not show
 	// MarkedInputs are the ids of the jobs whose artifacts are inputs of this one and have a secret in their test
 	// reports. This job may have copied those reports, so its summary shows only numbers too.
@@ -57,6 +58,8 @@ type Packed struct {
 	Missing []string       // patterns for which no file was kept; set only with Request.AreRequired
 	Content *bundle.Packed // nil: nothing matched
 	Files   int64          // number of files, not counting directories
+	// WithChanges has the artifacts, which may be none, and the changes of a CI step; nil: there are no such changes.
+	WithChanges *bundle.Packed
 	// SecretNote says why summaries of the test reports show only numbers, or is empty. It is only for the log.
 	SecretNote string
 	// LeftOutNotes name the files that are left out because of Request.AtClient. They are only for the log.

@@ -64,12 +64,17 @@ func (c *Changes) HasFiles() bool { return len(c.Written)+len(c.Removed) > 0 }
 
 // IsEmpty reports whether there is nothing to write back.
 func (c *Changes) IsEmpty() bool {
-	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs) == 0
+	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs)+len(c.details.Staged) == 0
 }
 
 // EndJob scans the directory after the job, and returns the job's changes. The scan then becomes the record.
 // Until the last stage, t.files is the list from before the job, and files is the list after it.
 func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+	return t.endJob(root, clockDir, nil)
+}
+
+// endJob is EndJob for a job whose staged files come back too, even if git would otherwise ignore them.
+func (t *Tracker) endJob(root *os.Root, clockDir string, staged []*pb.StagedFile) (*Changes, error) {
 	// The client of a shell fetches changes at each prompt. If it has not said whether it wrote the last ones
 	// back, make them count as changed again.
 	t.markOfferedUncertain()
@@ -79,6 +84,7 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
+	view.addTracked(staged)
 	files, unsentGitDirs, err := t.scanAfterJob(root, view)
 	if err != nil {
 		return nil, err
@@ -88,6 +94,7 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	// change of .git.
 	hasOtherHead := t.isGitBehind || len(t.listMovedHeads(root)) > 0
 	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
+	changes.details.Staged = staged
 
 	// If the job gets the user's edits, keep the current ignore rules for the next scan to compare with. Name the files
 	// that stay outputs although no rule ignores them any more.
@@ -113,7 +120,7 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
 
 	// Add what the user and the client must know besides the files.
-	if changes.HasFiles() && changesInGit.hasStaged(t.files, readFromDisk(root)) {
+	if changes.HasFiles() && len(staged) == 0 && changesInGit.hasStaged(t.files, readFromDisk(root)) {
 		// warn, since in a pre-commit hook the commit would silently lack the changes
 		const note = "only files come back, so your index lacks what the command has staged: run git add yourself"
 		changes.Notes = append(changes.Notes, note)
@@ -142,6 +149,10 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 // by that alone, so scanAfterJob adds such a file to t.isStillIgnored. It stays an output until git tracks it.
 func (t *Tracker) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, unsentGitDirs []string, err error) {
 	files, err = scanFiles(root, t.files, func(name string, fileType tree.Type) bool {
+		if t.isCached != nil && t.isCached(name) {
+			return false
+		}
+
 		// The scan calls this for each name that is new or has another type. First note a name that counted as
 		// ignored until now, and that the current rules do not ignore.
 		wasIgnored := t.lastRules != nil && t.lastRules.isIgnored(name, fileType)

@@ -98,3 +98,15 @@ func formatDeletedList(names []string) (text []byte) {
 	}
 	return text
 }
+
+// MeasureStored returns the number of entries and of bytes that AddToArtifacts adds for a write-back.
+func (c *Changes) MeasureStored() (files, bytes int64) {
+	all, _, err := c.AddToArtifacts(&bundle.Selection{}, true, nil)
+	if err != nil { // packing fails in the same way
+		return 0, 0
+	}
+	for _, e := range all.Entries {
+		bytes += e.Size
+	}
+	return all.Files(), bytes
+}

@@ -32,6 +32,8 @@ type Tracker struct {
 	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
 	hasOutdatedStash bool
 
+	isCached func(name string) bool // see SkipCaches; may be nil
+
 	gitAside []*gitDifference // the commands' index and refs, while the directory has the user's
 
 	commands      []*Command               // the running commands that take edits

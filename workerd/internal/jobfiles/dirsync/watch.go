@@ -11,6 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
+// This file answers pb.CIRun.ChecksSources without ReturnsChanges, which serves the upgrade from 0.13.0.
+
 // Watch finds out which sources a job changes in a directory that is not kept. Unlike a Tracker, it reads no
 // new file, and does not look into .git.
 type Watch struct {
@@ -66,31 +68,7 @@ func (w *Watch) FindChanges(root *os.Root, isCached func(name string) bool) (_ *
 	if err != nil {
 		return nil, nil, err
 	}
-	changed := &pb.ChangedSources{}
-	nameBytes := 0
-	for old, f := range tree.Pair(w.sources, now) {
-		isSame := layers.HasContent(old) && f != nil && f.Type == old.Type && f.Digest == old.Digest
-		if !layers.HasContent(old) || isSame {
-			continue
-		}
-		nameBytes += len(old.Name)
-		if len(changed.Files) == layers.MaxChangedSources || nameBytes > layers.MaxChangedNameBytes {
-			changed.Unlisted++
-			continue
-		}
-		file := &pb.ChangedSource{Name: []byte(old.Name)}
-		if layers.HasContent(f) {
-			file.Sha256 = slices.Clone(f.Digest[:])
-			file.IsLink = f.Type == tree.Symlink
-		}
-		changed.Files = append(changed.Files, file)
-	}
-	if changed.Unlisted > 0 {
-		changed.Digest = layers.DigestContents(w.uploaded, func(name string) *tree.File { return tree.Find(now, name) })
-	} else if len(changed.Files) == 0 {
-		changed = nil
-	}
-	return changed, added, nil
+	return listChangedSources(w.uploaded, w.sources, now), added, nil
 }
 
 // scanSources lists the sources as they are now, and names the new files that git would add.

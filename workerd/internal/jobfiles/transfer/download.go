@@ -106,6 +106,9 @@ func (a *Attempt) UnpackInputs(
 		}
 		for _, e := range entries {
 			source := digests.describeEntry(e, into.WorkingDir(), filetimes.Input, e.ModTime.UnixNano())
+			if a.grant.Spec.GetCiRun().GetReturnsChanges() {
+				a.inputNames = append(a.inputNames, source.Name)
+			}
 			if strings.HasSuffix(e.Name, ".xml") {
 				a.inputFiles[source.Name] = true
 			}
@@ -121,6 +124,9 @@ func (a *Attempt) UnpackInputs(
 	}
 	return newest, nil
 }
+
+// ListInputs returns the names in the checkout that the inputs of a CI step have written.
+func (a *Attempt) ListInputs() []string { return a.inputNames }
 
 // unpackNeeded unpacks a bundle without which the job cannot run, and returns its entries. isMarked
 // means that its test reports have a secret.

@@ -67,6 +67,7 @@ type Attempt struct {
 	grant      Grant
 	project    string
 	inputFiles map[string]bool // the XML files among the inputs, by their names in the checkout
+	inputNames []string        // see ListInputs
 
 	markedInputs []uint64
 }
