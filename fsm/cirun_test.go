@@ -46,3 +46,26 @@ func TestChangedSourcesBeyondTheLimitsStillCount(t *testing.T) {
 		}
 	}
 }
+
+func TestChangesOfStepAreStoredFromTheirLevel(t *testing.T) {
+	s := newBundleState(t, nil)
+	for _, level := range []uint32{fsm.StepChangesLevel - 1, fsm.StepChangesLevel} {
+		s.mustApply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+		attempt := s.startJob("ci")
+		begin := s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, attempt.Lease, "a", 10)
+		begin.GetBeginBundle().Bundle.Manifest.Changes = &pb.ManifestPart{Pieces: 1, Files: 1}
+		id := s.mustApply(begin).ID
+		s.mustApply(fsmtest.CommitBundle(id, s.holder))
+		finish := fsmtest.Finish(attempt.Lease, s.holder, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+		finish.GetFinishAttempt().Outcome.StepChanges = &pb.StepChanges{AreSent: true}
+		s.mustApply(finish)
+
+		restored := fsm.New()
+		testenv.Must(t, restored.Restore(bytes.NewReader(snapshot(t, s.State))))
+		b, _ := restored.Bundle(id)
+		job, _ := restored.Job(attempt.Job)
+		if want := level == fsm.StepChangesLevel; (b.Manifest.Changes != nil) != want || job.Outcome.StepChanges.GetAreSent() != want {
+			t.Errorf("at level %d, the manifest is %v, and the outcome %v", level, b.Manifest, job.Outcome)
+		}
+	}
+}
