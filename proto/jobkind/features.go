@@ -69,6 +69,7 @@ const (
 	SecretEnv
 	SharingRules
 	StepChanges
+	WorkspaceSteps
 
 	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
@@ -79,7 +80,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{SharingRules: 23, StepChanges: 23}
+var laterLevels = map[Features]uint32{SharingRules: 23, StepChanges: 23, WorkspaceSteps: 23}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {
@@ -144,6 +145,7 @@ var features = append([]featureInfo{
 	{SharingRules, "sharing-rules", "one workspace for all commands of a tree",
 		func(s *pb.JobSpec) bool { return s.GetWorkspace().GetRules() != nil }},
 	{StepChanges, "step-changes", "a CI step whose changes come back", func(s *pb.JobSpec) bool { return s.GetCiRun().GetReturnsChanges() }},
+	{WorkspaceSteps, "workspace-steps", "weir exec inside CI", IsWorkspaceStep},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {

@@ -49,7 +49,7 @@ func PreviousCommand(w *pb.Workspace) uint64 {
 }
 
 // WhyNotShared returns the reason why command must not run in the workspace of the running job, or
-// "" if it may. The two specs must have the same CacheHint. The caller must also compare their
+// "" if it may. The two specs must be of the same workspace. The caller must also compare their
 // secrets. isOwn means that the reason is a setting that command has, and not one that it lacks.
 func WhyNotShared(running, command *pb.JobSpec) (why string, isOwn bool) {
 	isSameService := func(a, b *pb.Service) bool { return proto.Equal(a, b) }

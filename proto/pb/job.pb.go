@@ -3883,9 +3883,10 @@ type Pool struct {
 	// The cluster has level 23, and workers with workspaces are connected, all of which know Workspace.rules.
 	TakesSharingRules bool `protobuf:"varint,26,opt,name=takes_sharing_rules,json=takesSharingRules,proto3" json:"takes_sharing_rules,omitempty"`
 	// The cluster has level 23, and the pool has no worker that would run a CI step without knowing CIRun.returns_changes.
-	TakesStepChanges bool `protobuf:"varint,27,opt,name=takes_step_changes,json=takesStepChanges,proto3" json:"takes_step_changes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	TakesStepChanges    bool `protobuf:"varint,27,opt,name=takes_step_changes,json=takesStepChanges,proto3" json:"takes_step_changes,omitempty"`
+	TakesWorkspaceSteps bool `protobuf:"varint,28,opt,name=takes_workspace_steps,json=takesWorkspaceSteps,proto3" json:"takes_workspace_steps,omitempty"` // the cluster has level 23, and so knows SharingRules.is_step
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
@@ -4068,6 +4069,13 @@ func (x *Pool) GetTakesSharingRules() bool {
 func (x *Pool) GetTakesStepChanges() bool {
 	if x != nil {
 		return x.TakesStepChanges
+	}
+	return false
+}
+
+func (x *Pool) GetTakesWorkspaceSteps() bool {
+	if x != nil {
+		return x.TakesWorkspaceSteps
 	}
 	return false
 }
@@ -6045,7 +6053,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\x8b\x06\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xbf\x06\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -6074,7 +6082,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\x12!\n" +
 	"\ftakes_donors\x18\x19 \x01(\bR\vtakesDonors\x12.\n" +
 	"\x13takes_sharing_rules\x18\x1a \x01(\bR\x11takesSharingRules\x12,\n" +
-	"\x12takes_step_changes\x18\x1b \x01(\bR\x10takesStepChanges\"\xe5\t\n" +
+	"\x12takes_step_changes\x18\x1b \x01(\bR\x10takesStepChanges\x122\n" +
+	"\x15takes_workspace_steps\x18\x1c \x01(\bR\x13takesWorkspaceSteps\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +

@@ -53,6 +53,9 @@ func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (*p
 	if retry.Sleep(ctx, takes/10) != nil {
 		return executor.Ended(ctx)
 	}
+	if task.Spec.Workspace != nil { // only the waits of steps are simulated, and not their files
+		return b.runCommand(ctx, task, takes, out)
+	}
 	if task.Spec.Upload == "" {
 		err := b.fetchSource(ctx, task, out)
 		if ctx.Err() != nil {

@@ -88,6 +88,9 @@ func (l *clusterLevel) uploadSource(ctx context.Context, s *source, spec *pb.Job
 	spec.Upload = bundle.Digest(packed.Manifest)
 	l.w.count("uploads")
 	if !s.borrows {
+		if spec.Workspace != nil {
+			spec.Layers = &pb.UploadLayers{Tree: layers.Digest(files), Files: []string{spec.Upload}}
+		}
 		return u.storeBundle(ctx, packed)
 	}
 	spec.Layers = &pb.UploadLayers{Tree: layers.Digest(files)}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -19,6 +20,7 @@ const (
 	unmeasuredCacheWait = 10 * time.Second
 	electionGrace       = 10 * time.Second
 	unreadyWait         = 2 * time.Minute
+	stepWorkerWait      = 2 * time.Minute
 )
 
 // isExcused reports whether a job is at work, or in a wait that may still last.
@@ -27,7 +29,7 @@ func (c *waitCheck) isExcused(state *fsm.State, j *fsm.Job) bool {
 		return c.mayStayOnWorker(j)
 	}
 	mayAwaitReturn := j.Hint != "" && time.Since(c.termSince) < electionGrace
-	return mayAwaitReturn || c.mayAwaitArtifacts(j) || c.mayAwaitResult(j) || c.mayAwaitKey(state, j)
+	return mayAwaitReturn || c.mayAwaitWorkerOfSteps(state, j) || c.mayAwaitArtifacts(j) || c.mayAwaitResult(j) || c.mayAwaitKey(state, j)
 }
 
 // allowQueueing returns how long the waits may take that follow all others: the back-off, and the waits for a
@@ -118,6 +120,20 @@ func (c *waitCheck) limitSilence(j *fsm.Job, silent *worker) time.Duration {
 		limit += c.ttl() + killGrace
 	}
 	return limit
+}
+
+// mayAwaitWorkerOfSteps reports whether a job is a later step of a CI job, whose worker is busy, or has not been away for long.
+func (c *waitCheck) mayAwaitWorkerOfSteps(state *fsm.State, j *fsm.Job) bool {
+	name := jobkind.KeptOn(j.Spec)
+	if name == "" {
+		return false
+	}
+	k := c.findWorker(name)
+	if k.isSilenced() {
+		return c.isWithin(stepWorkerWait+c.w.contactLimit()+c.ttl(), c.silentSince(k), time.UnixMilli(j.Submitted))
+	}
+	record, _ := state.Worker(poolName, name)
+	return c.heardSince[k].IsZero() || k.unready.Load() || record.Pause != nil || record.Leases >= workerSlots
 }
 
 // mayAwaitArtifacts reports whether the worker of a job's last attempt may still be delivering artifacts.

@@ -26,7 +26,7 @@ type workerTrouble struct {
 func chooseWorkerTrouble(d *dice) func(*workerTrouble) {
 	type t = *workerTrouble
 	return pick(d, t.loseFullWorker, t.loseFullWorker, t.cutOffFromGit, t.lockOutOfGit, t.lockOutBesideUnreadyWorkers,
-		t.delayArtifacts, t.delayArtifacts, t.mixFaults)
+		t.delayArtifacts, t.delayArtifacts, t.mixFaults, t.holdUpLaterStep)
 }
 
 func (s *stage) runWorkerTrouble(play func(*workerTrouble), d *dice) {

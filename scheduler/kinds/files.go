@@ -74,6 +74,8 @@ func checkWorkspace(k *Kind, s *pb.JobSpec) error {
 		return errors.New("--input cannot be unpacked into a workspace: fetch the files with weir job download, or use weir run")
 	case s.Layers == nil || !workspaceID.MatchString(w.Id):
 		return errors.New("a workspace needs an upload in layers, and an id of 32 hexadecimal digits")
+	case w.Rules.GetIsStep() && s.CiRun == nil:
+		return errors.New("a step in a CI job's workspace must name its CI run")
 	case w.LastWorker != "":
 		return fsm.ValidateName("worker", w.LastWorker)
 	}

@@ -18,9 +18,11 @@ import (
 
 func listGitHubSteps(r *runner) []step { return r.listExampleSteps("github.yml", "build") }
 
-func listGitLabSteps(r *runner) []step {
+func listGitLabSteps(r *runner) []step { return r.listGitLabExample("gitlab.yml") }
+
+func (r *runner) listGitLabExample(name string) []step {
 	var file struct{ Build struct{ Script []string } }
-	r.Must(yaml.Unmarshal([]byte(readExample(r.TB, "gitlab.yml")), &file))
+	r.Must(yaml.Unmarshal([]byte(readExample(r.TB, name)), &file))
 	capability := filepath.Join(r.home, "capability")
 	writeFile(r.TB, capability, readFile(r.TB, r.Path("ci.cap"))) // readable for all, as runners make it
 	r.setVariables("GITLAB_CI=true", "CI_PROJECT_DIR="+r.checkout, "CI_JOB_NAME=build: [linux, 2]",

@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 // This file chooses the workspace of a command. The command waits for its turn, uploads the tree, and joins a
 // running command if there is one. If it cannot, a hook moves aside to the tree's spare workspace, and so does a
 // plain command whose own flags are the reason. Any other command gets a new workspace, which replaces the main one.
+// A step of a CI job that cannot join fails.
 //
 // Some reasons are known only to the worker. It then cancels the job before anything has run, and the client
 // chooses again.
@@ -25,7 +27,9 @@ var errNotJoined = errors.New("the command could not join another")
 // Steps are the parts of RunInWorkspace that its caller provides. Each may be called more than once.
 type Steps struct {
 	Upload func() error // uploads the tree, and adds it to the request
-	Begin  func()       // gives the request the main workspace, and fills in the job's fields for a workspace
+	Begin  func() error // gives the request the main workspace, and fills in the job's fields for a workspace
+	// HasLostUpload reports whether a job, or its submit, has failed for an upload that Upload can replace. job may be nil.
+	HasLostUpload func(job *pb.Job, err error) bool
 }
 
 // OpenTurn enters a job among the commands of its workspace. The caller must close the result after the write-back.
@@ -55,10 +59,14 @@ func RunInWorkspace(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Jo
 	s := &search{job: j, turn: turn, steps: steps, refusals: map[uint64]*refusal{}, hasEnded: map[uint64]bool{}, isAwaited: map[uint64]bool{}}
 	for {
 		job, err := s.tryOnce(ctx, e, cl)
-		if err != errNotJoined {
+		if err != nil && !j.HasStarted.Load() && steps.HasLostUpload(job, err) {
+			s.hasUploaded = false
+		} else if err != errNotJoined {
 			return job, err
 		}
-		j.ReleaseMark(true)
+		if j.ReleaseMark != nil {
+			j.ReleaseMark(true)
+		}
 		j.ReleaseMark = nil
 		j.Request.Key = client.NewRequestKey(e.Now())
 	}
@@ -88,7 +96,7 @@ func (s *search) chooseWorkspace(ctx context.Context, e *cmdenv.Env, cl *client.
 		return nil, err
 	}
 	if err := s.beginCommand(ctx); err != nil {
-		return nil, fmt.Errorf("record the command in .git/weir-workspace: %w", err)
+		return nil, err
 	}
 	request := j.Request.Spec.Workspace
 
@@ -98,6 +106,10 @@ func (s *search) chooseWorkspace(ctx context.Context, e *cmdenv.Env, cl *client.
 	marks.endAbandonedJobs(ctx, e, cl)
 
 	found := s.findOffers(ctx, cl, marks)
+	if found.refusal != nil && j.IsStep {
+		return nil, fmt.Errorf("this step has not started: it cannot share the workspace with job %d, an earlier step that still runs, "+
+			"since %s; wait for that step first", found.refusal.job, found.refusal.why)
+	}
 	if found.refusal != nil && !s.hasToldWhyNot {
 		s.hasToldWhyNot = true
 		e.PrintStatus("%s", jobkind.DescribeNotSharing(found.refusal.job, found.refusal.why))
@@ -108,8 +120,12 @@ func (s *search) chooseWorkspace(ctx context.Context, e *cmdenv.Env, cl *client.
 		return nil, s.prepareAnotherChoice(ctx, movesAside, found.ending)
 	}
 
-	if j.State != nil && (j.HasRules || found.joinJob.GetSpec().GetWorkspace().GetRules() != nil) {
-		request.Rules = &pb.SharingRules{Previous: j.State.PreviousCommand(), IsHook: j.IsHook, IsSpare: s.isSpare}
+	if j.State != nil && (j.HasRules || j.IsStep || found.joinJob.GetSpec().GetWorkspace().GetRules() != nil) {
+		request.Rules = &pb.SharingRules{Previous: j.State.PreviousCommand(), IsHook: j.IsHook, IsSpare: s.isSpare, IsStep: j.IsStep}
+	}
+	if err := j.findWorkerOfSteps(ctx, cl); err != nil {
+		found.journal.Close()
+		return nil, err
 	}
 	if found.journal != nil {
 		request.Shares = found.join.job
@@ -135,20 +151,18 @@ func (s *search) uploadInTurn(ctx context.Context) error {
 // beginCommand gives the request its workspace and its number.
 func (s *search) beginCommand(ctx context.Context) error {
 	j := s.job
-	s.steps.Begin()
-	if j.State == nil {
-		return nil
-	}
-	err := s.turn.ForgetLostBuilds(ctx, func() error {
-		err := j.State.NoteMissedCommand(ctx)
-		s.steps.Begin()
-		return err
-	})
-	if err != nil || !s.isSpare || j.State == nil {
+	if err := s.steps.Begin(); err != nil || j.State == nil || j.IsStep {
 		return err
 	}
-	j.HasNewWorkspace.Store(true)
-	return j.State.MoveAside(ctx, j.Request.Spec.Workspace)
+	err := s.turn.ForgetLostBuilds(ctx, func() error { return cmp.Or(j.State.NoteMissedCommand(ctx), s.steps.Begin()) })
+	if err == nil && s.isSpare && j.State != nil {
+		j.HasNewWorkspace.Store(true)
+		err = j.State.MoveAside(ctx, j.Request.Spec.Workspace)
+	}
+	if err != nil {
+		return fmt.Errorf("record the command in .git/weir-workspace: %w", err)
+	}
+	return nil
 }
 
 // mayMoveAside reports whether a command that cannot join gets the spare workspace. --fresh and --pull are meant for the main one.

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 var (
@@ -50,6 +51,17 @@ func (o *Options) uploadAndSubmit(
 		return cmdenv.WithExitCode(cmdenv.ExitLost, fmt.Errorf("%w, and the files have changed since: run the command again", err))
 	}
 	return o.submitAndFollow(ctx, e, cl, req, secrets)
+}
+
+// giveUpDonors reports whether the job of weir exec, which may be nil, has failed with err because the cluster has lost
+// one of its donors. The next upload then has none.
+func (o *Options) giveUpDonors(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, job *pb.Job, err error) bool {
+	if o.files.ReplacesDonors || len(req.Spec.Layers.GetDonors()) == 0 || ctx.Err() != nil {
+		return false
+	}
+	isEvicted := job == nil && client.Reason(err) == reason.NotFound
+	o.files.ReplacesDonors = isEvicted || (o.mayReplaceJob(req.Spec, job) && o.files.HasLostDonor(ctx, cl, req))
+	return o.files.ReplacesDonors
 }
 
 // mayReplaceJob reports whether a job has ended before its command started, and a new job may take its place.

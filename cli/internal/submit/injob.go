@@ -151,7 +151,8 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	spec := proto.CloneOf(old.Spec)
 	command := jobspec.CommandOf(spec)
 	command.Argv = argv
-	if !spec.Streams && !slices.ContainsFunc(command.Env, func(v *pb.EnvVar) bool { return v.Name == "CI" }) {
+	hadCI := !spec.Streams || jobkind.IsWorkspaceStep(spec)
+	if hadCI && !slices.ContainsFunc(command.Env, func(v *pb.EnvVar) bool { return v.Name == "CI" }) {
 		// The old job got CI=true by default. The new job has attached streams, so it does not.
 		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"})
 	}

@@ -1,9 +1,11 @@
 package consoles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -67,7 +69,11 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 			// attempt.
 			j.command.away.Reset(min(h.awayLimit, reattachLimit))
 		}
-		if !jobkind.TakesInput(t.Spec) {
+		switch {
+		case jobkind.TakesInput(t.Spec):
+		case jobkind.IsWorkspaceStep(t.Spec):
+			t.Console.Stdin = endOnly{t.Console.Stdin}
+		default:
 			t.Console.Stdin = nil
 		}
 	}
@@ -80,6 +86,15 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 	}
 	h.addJob(t.Lease, j)
 	return j
+}
+
+// endOnly is the input of a step with secrets. It has no bytes, and ends when the client's input does. So the command never
+// mistakes an input that is late for an empty one.
+type endOnly struct{ from io.Reader }
+
+func (e endOnly) Read([]byte) (int, error) {
+	_, err := io.Copy(io.Discard, e.from)
+	return 0, cmp.Or(err, io.EOF)
 }
 
 // Close is called when the executor has returned. It waits until the clients have all output, or have

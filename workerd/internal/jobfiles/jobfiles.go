@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
@@ -144,6 +145,9 @@ func (m *Manager) Begin(g transfer.Grant) (*Attempt, error) {
 func (a *Attempt) LeftCache() string {
 	if a == nil {
 		return ""
+	}
+	if jobkind.IsWorkspaceStep(a.grant.Spec) { // its hint stands for the caches, which outlast the workspace
+		return cmp.Or(a.caches.LeftCache(), a.workspace.LeftCache())
 	}
 	return cmp.Or(a.workspace.LeftCache(), a.caches.LeftCache())
 }

@@ -2,13 +2,13 @@ package cistep
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"path"
@@ -31,7 +31,7 @@ import (
 
 // A cache does not carry one step's outputs to the next: that step may run on another worker, and a merge queue's
 // copies are discarded. It would then test an older program, and pass. So in one CI job, a cache in the checkout
-// serves one command. The runner remembers its steps in a file, one line of JSON for each.
+// serves one command, or the steps of one workspace. The runner remembers its steps in a file, one line of JSON for each.
 
 // historyTimeout is how long the file of a CI job stays in the user's cache.
 const historyTimeout = 14 * 24 * time.Hour
@@ -41,7 +41,8 @@ var isHistoryFile = owndir.Named(`weir-steps-[0-9a-f]{32}`)
 // History holds the steps of this CI job. A nil History checks and records nothing.
 type History struct {
 	file    string       // "" if it cannot be used
-	isLater bool         // the CI job has, or may have, an earlier step
+	isLater bool         // the CI job has, or may have, an earlier step that has run elsewhere
+	opening *stepRecord  // for a later step in a workspace: the step that has begun that
 	earlier []stepRecord // those with caches in the checkout
 	own     stepRecord
 	spec    *pb.JobSpec
@@ -52,12 +53,24 @@ type stepRecord struct {
 	Invocation string            `json:"invocation"` // a hash of the command and its variables
 	CacheKey   string            `json:"cache_key"`
 	Caches     map[string]string `json:"caches"` // the entries of JobSpec.caches, by their directories in the checkout
+	Place      Place             `json:"place,omitempty"`
 }
+
+// Place says where a step runs.
+type Place int
+
+// The places of steps. Their numbers are stored.
+const (
+	InOwnDirectory   Place = iota // as with weir run
+	InWorkspace                   // the CI job's
+	InFreshWorkspace              // it begins a workspace without caches
+)
 
 // OpenHistory reads the earlier steps for the working tree at treeRoot. It returns nil if the CI system does not
 // say which of its jobs this is. Only a step with a cache in the checkout is stopped by a file that cannot be used.
-func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare string) (*History, error) {
+func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare string, place Place) (*History, error) {
 	h := &History{own: describeStep(spec, prepare), spec: spec}
+	h.own.Place = place
 	ciJob, dir := identifyCIJob(os.Getenv)
 	if ciJob == "" {
 		return nil, nil
@@ -74,19 +87,6 @@ func OpenHistory(ctx context.Context, treeRoot string, spec *pb.JobSpec, prepare
 			"set XDG_CACHE_HOME to a directory outside the checkout that the step may write to", err)
 	}
 	return h, nil
-}
-
-// identifyCIJob returns a text that is the same in all steps of this CI job and in no other, or "". dir is a
-// directory that only this CI job has, if the text is not enough.
-func identifyCIJob(get func(variable string) string) (id, dir string) {
-	if get("GITHUB_ACTIONS") != "true" {
-		return cmp.Or(get("CI_JOB_ID"), get("BUILDKITE_JOB_ID"), get("BUILD_TAG")), ""
-	}
-	// The entries of a matrix have the same variables, but the runner empties this directory for each.
-	if dir = get("RUNNER_TEMP"); dir == "" {
-		return "", ""
-	}
-	return get("GITHUB_RUN_ID") + " " + get("GITHUB_RUN_ATTEMPT") + " " + get("GITHUB_JOB"), dir
 }
 
 func describeStep(spec *pb.JobSpec, prepare string) stepRecord {
@@ -128,12 +128,25 @@ func (h *History) readFile(ctx context.Context, dir, ciJob, treeRoot string) (er
 		if err := json.Unmarshal(line, &step); err != nil {
 			return fmt.Errorf("read %s: %w", h.file, err)
 		}
-		h.isLater = true
+		h.isLater = h.isLater || step.Place == InOwnDirectory || h.own.Place != InWorkspace
+		h.followWorkspace(step)
 		if len(step.Caches) > 0 {
 			h.earlier = append(h.earlier, step)
 		}
 	}
+	if h.opening != nil { // a workspace has the caches of its first step
+		maps.Copy(h.own.Caches, h.opening.Caches)
+		h.own.CacheKey = h.opening.CacheKey
+	}
 	return nil
+}
+
+// followWorkspace notes an earlier step if it has begun the workspace in which this step runs.
+func (h *History) followWorkspace(step stepRecord) {
+	begins := step.Place == InFreshWorkspace || (step.Place == InWorkspace && h.opening == nil)
+	if begins && h.own.Place == InWorkspace {
+		h.opening = &step
+	}
 }
 
 func chooseHistoryDir(ctx context.Context, treeRoot string) (string, error) {
@@ -166,7 +179,8 @@ func makePrivateDir(dir string) error {
 	return nil
 }
 
-// MayHaveEarlierSteps reports whether an earlier step of this CI job has submitted a job, or the record of that is unreadable.
+// MayHaveEarlierSteps reports whether an earlier step of this CI job has submitted a job outside this step's
+// workspace, or the record of that is unreadable.
 func (h *History) MayHaveEarlierSteps() bool { return h != nil && h.isLater }
 
 // RecordJob adds this step, which has submitted a job.
@@ -210,6 +224,10 @@ func (h *History) CheckEarlierSteps(ctx context.Context, cl *client.Client) erro
 // listSharedCaches returns the directories of the caches that an earlier step with another command has too.
 func (h *History) listSharedCaches(step stepRecord) (dirs []string) {
 	if step.Invocation == h.own.Invocation || step.CacheKey != h.own.CacheKey {
+		return nil
+	}
+	readsNoCache := h.own.Place == InFreshWorkspace || (h.opening != nil && h.opening.Place == InFreshWorkspace)
+	if readsNoCache || (step.Place != InOwnDirectory && h.own.Place == InWorkspace) {
 		return nil
 	}
 	for dir := range step.Caches {
@@ -266,7 +284,8 @@ func (h *History) nameAsArtifact(dir string) string {
 func (h *History) describeRefusal(job uint64, dir string) error {
 	return cmdenv.UsageError("an earlier step, job %d, builds into the cache %s with another command or other variables. "+
 		"This step could find older outputs there, and pass, so it has not started.\n"+
-		"Join the two steps into one command. Or pass the whole directory: add %s to the earlier step, and give its job as the last --input of this one.\n"+
+		"Write weir exec in all steps of this CI job, so that they share one directory. Or join the two steps into one command.\n"+
+		"Or use weir run in both, and pass the whole directory: add %s to the earlier step, and give its job as the last --input of this one.\n"+
 		"A step that builds everything itself may take its own --cache-key. A step that only tests or packs would find nothing there, and may pass.",
 		job, ui.DisplayName(h.own.Caches[dir]), ui.CommandLine([]string{"--artifact", h.nameAsArtifact(dir)}))
 }

@@ -294,6 +294,13 @@ func (s *Store) PutCopy(c *Copy) error {
 	return nil
 }
 
+// ReadRecord returns the record of a copy that may be idle.
+func (s *Store) ReadRecord(c *Copy) Record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return c.Record
+}
+
 // DiscardCopies removes copies that are not idle.
 func (s *Store) DiscardCopies(copies ...*Copy) {
 	for _, c := range copies {

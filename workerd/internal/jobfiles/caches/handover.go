@@ -14,7 +14,7 @@ type MountKeeper interface {
 	SkipMount(target string, why error)
 }
 
-// HandOver is Open for a new workspace. The files are never returned to the caches.
+// HandOver is Open for a new workspace. The files stay there; only clones may go back, see steps.go.
 func (c *Caches) HandOver(ctx context.Context, to MountKeeper, log io.Writer) error {
 	if err := c.Open(ctx, log); err != nil {
 		return err

@@ -21,10 +21,14 @@ func (a *Attempt) noteIfUnchanged(o *openCache) {
 		mayHaveBuilt = own.Command == "" || own.Command == a.hashCommand()
 	}
 	if !mayHaveBuilt {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.unchanged = append(a.unchanged, o.text)
+		a.noteUnchanged(o)
 	}
+}
+
+func (a *Attempt) noteUnchanged(o *openCache) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.unchanged = append(a.unchanged, o.text)
 }
 
 // ListUnchanged returns the value of pb.Outcome.UnchangedCaches, once the caches are closed.

@@ -134,6 +134,9 @@ func (t *Tracker) endJob(root *os.Root, clockDir string, staged []*pb.StagedFile
 	}
 
 	// Make the scan the new record.
+	if t.request.GetRules().GetIsStep() {
+		t.noteKeptChanges(files)
+	}
 	changes.files = files
 	t.files = files
 	t.noteChangedInputs(files)

@@ -76,7 +76,7 @@ func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string
 			movable = append(movable, f)
 		}
 	}
-	if u.hasLostChanges {
+	if u.hasLostChanges || u.renewsAll {
 		for i := range u.files {
 			if f := &u.files[i]; f.Type != tree.Directory && !tree.IsInGit(f.Name) && f.Flags&onlyHere == 0 {
 				isRenewed[f] = true

@@ -49,6 +49,22 @@ func readSentIndex(files []tree.File, prefix string, read readFunc) (*gitindex.I
 	return index, nil
 }
 
+// readIndexOnDisk returns a repository's present index, without what it knows of the files' times.
+func readIndexOnDisk(root *os.Root, prefix string) (*gitindex.Index, error) {
+	data, err := tree.ReadFile(root, prefix+".git/index", maxIndexBytes)
+	if err != nil {
+		return nil, err
+	}
+	index, err := gitindex.Parse(data)
+	if err != nil {
+		return nil, err
+	}
+	for i := range index.Entries {
+		index.Entries[i].SetStat(tree.Stat{})
+	}
+	return index, nil
+}
+
 // writeIndexes writes the git index of each repository, unless the existing one is still up to
 // date. hasNewStamps means that any file may have another ctime or owner.
 func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, hasNewStamps bool) error {
@@ -60,6 +76,11 @@ func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, hasNewStamps b
 	defer disk.Close()
 	for _, prefix := range listRepositories(u.files) {
 		index, err := readSentIndex(u.files, prefix, readFromDisk(root))
+		if slices.Contains(u.keptIndexes, prefix) {
+			if index, err = readIndexOnDisk(root, prefix); err != nil {
+				continue // git finds what the last step has left
+			}
+		}
 		w := &indexWriter{Index: index, disk: disk, prefix: prefix, converter: newConverter(u.files, prefix, readFromDisk(root))}
 		if err == nil && (isStale || w.hasCleanFile(u.redated)) {
 			err = w.writeFile(root, u.files, owner)

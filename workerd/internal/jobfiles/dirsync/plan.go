@@ -47,6 +47,10 @@ type plan struct {
 	hidden         [][]byte // outputs that the user's tree had before git began to ignore them
 	clearedDirs    []string // the directories in removed that contain outputs
 	hasLostChanges bool     // the plan undoes changes of the last command
+
+	// The remaining fields are only for a step of a CI job.
+	keptChanges keptChanges // the changes of earlier steps that stay
+	keptIndexes []string    // see listKeptIndexes
 }
 
 // planner holds the inputs from which a plan is made.
@@ -84,6 +88,10 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 	}
 	if err := p.readReport(ctx, hasLeavers || mayRevealHidden); err != nil {
 		return nil, err
+	}
+	if request.GetRules().GetIsStep() {
+		p.chooseKeptChanges()
+		p.keptIndexes = p.listKeptIndexes()
 	}
 	leaving, err := p.compareFiles()
 	if err != nil {
@@ -172,6 +180,7 @@ func (p *planner) isRefused(old, sent *tree.File) bool {
 func (p *planner) compareFiles() (leaving []*tree.File, err error) {
 	for old, f := range tree.Pair(p.last.files, p.upload.Files) {
 		switch {
+		case p.keepStepsVersion(old, f):
 		case old == nil:
 			p.written = append(p.written, f)
 		case f != nil && f.HasSameContent(old):
@@ -239,7 +248,8 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 		old := tree.Find(p.last.files, name)
 		f := tree.Find(p.upload.Files, name)
 		isLeaving := old != nil && (f == nil || f.Type != old.Type)
-		staysOnDisk := p.isIgnored[name] || p.isKept[name]
+		_, isOfStep := p.keptChanges[name]
+		staysOnDisk := p.isIgnored[name] || p.isKept[name] || isOfStep
 		if isLeaving && !p.isRefused(old, f) && !staysOnDisk {
 			return nil, fs.ErrNotExist
 		}

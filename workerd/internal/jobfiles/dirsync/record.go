@@ -51,6 +51,13 @@ type State struct {
 	// PreparedWithChanges is the directory whose JobSpec.prepare changed sources in the last job.
 	PreparedWithChanges string `json:"prepared_with_changes,omitempty"`
 
+	// The next four fields are only for the workspace of a CI job; see keptchanges.go.
+	KeptChanges      []keptChange `json:"kept_changes,omitempty"`
+	KeptStaged       []string     `json:"kept_staged,omitempty"`    // the entries that steps have staged in the present index
+	HasReturnedIndex bool         `json:"returned_index,omitempty"` // the last step's write-back stages files on the runner
+	// ExpectedSteps are the hashes of the next steps, as an earlier CI job has run them in the caches that are now here.
+	ExpectedSteps []string `json:"expected_steps,omitempty"`
+
 	// The remaining fields are set only for a workspace in a container.
 	ImageDigest string   `json:"image_digest"`
 	Mounts      []string `json:"mounts"` // the directories outside the checkout that are kept

@@ -39,12 +39,20 @@ func groupByLayer(upload *layers.Tree, files []*tree.File) []map[string]*tree.Fi
 	return groups
 }
 
-// digestSuspects finds the digests of the upload's files that may be on disk already, or that a refused change may
+// digestSuspects finds the digests of the upload's files that may be on disk already, or that a refused change or a step may
 // override. If a file comes from the same layer as before, it is the same; otherwise only its content can tell.
 func digestSuspects(ctx context.Context, last *Record, upload *layers.Tree) error {
 	var suspects []*tree.File
+	keptChanges := last.indexKeptChanges()
 	for old, f := range tree.Pair(last.files, upload.Files) {
-		if old == nil || f == nil || f.Type != tree.Regular {
+		if f == nil || f.Type != tree.Regular {
+			continue
+		}
+		if _, isOfStep := keptChanges[f.Name]; isOfStep {
+			suspects = append(suspects, f)
+			continue
+		}
+		if old == nil {
 			continue
 		}
 		hasSameSize := old.Type == tree.Regular && old.Size == f.Size

@@ -211,7 +211,11 @@ func (t *Tracker) noteLateEdit(name string) {
 
 // EndLastCommand is EndJob for a directory that may have been shared.
 func (t *Tracker) EndLastCommand(root *os.Root, clockDir string) (all *Changes, err error) {
-	all, err = t.EndJob(root, clockDir)
+	if !t.request.GetRules().GetIsStep() {
+		all, err = t.EndJob(root, clockDir)
+	} else if t.EndedStep, err = t.EndStep(root, clockDir); err == nil {
+		all = t.EndedStep.Changes
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -245,6 +249,7 @@ func (c *Changes) selectNames(isWanted func(name string) bool) *Changes {
 	part.details.OldFiles = deleteFromCopy(c.details.OldFiles, isUnwantedTime)
 	part.details.BeforeEdits = deleteFromCopy(c.details.BeforeEdits, isUnwantedTime)
 	part.details.MadeDirs = deleteFromCopy(c.details.MadeDirs, func(name []byte) bool { return isUnwanted(string(name)) })
+	part.details.Staged = deleteFromCopy(c.details.Staged, func(f *pb.StagedFile) bool { return isUnwanted(string(f.Name)) })
 	part.details.IgnoredMoves = deleteFromCopy(c.details.IgnoredMoves, func(m *pb.IgnoredMove) bool { return isUnwanted(string(m.OldName)) })
 	return part
 }

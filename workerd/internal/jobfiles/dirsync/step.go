@@ -25,6 +25,8 @@ type StepChanges struct {
 	NewRepository string
 	// ClonedSubmodules are the submodules that the job has checked out itself. Changes leaves out their files.
 	ClonedSubmodules []string
+	// IndexErr says why it is unknown what a step in a workspace has staged. Later steps may still use that index.
+	IndexErr error
 
 	before []tree.File // the record when the job started
 }
@@ -54,6 +56,11 @@ func (t *Tracker) EndStep(root *os.Root, clockDir string) (*StepChanges, error) 
 	step := &StepChanges{OtherHead: t.FindOtherHead(root), LostRef: t.FindLostRef(root), before: t.files}
 	sentGitDirs := t.ListGitDirs()
 	staged, err := t.listStaged(root)
+	if t.request.GetRules().GetIsStep() {
+		staged = t.selectNewlyStaged(staged)
+		step.IndexErr = err
+		err = nil
+	}
 	if err == nil {
 		step.Changes, err = t.endJob(root, clockDir, staged)
 	}
@@ -126,17 +133,29 @@ func (s *StepChanges) ListStaged() (names []string) {
 	return names
 }
 
-// ListChangedModes returns the tracked files of which the job has changed the executable bit.
-func (s *StepChanges) ListChangedModes(root *os.Root) (names []string) {
+// WithChanges returns a copy that has only a part of the changes.
+func (s *StepChanges) WithChanges(part *Changes) *StepChanges {
+	narrowed := *s
+	narrowed.Changes = part
+	return &narrowed
+}
+
+// SelectTracked returns the names that git tracked when the job started.
+func (s *StepChanges) SelectTracked(root *os.Root, names []string) []string {
 	view := newGitView(s.before, readFromDisk(root))
 	hasIndex := len(listRepositories(s.before)) > 0 // otherwise any file may be tracked
+	return deleteFromCopy(names, func(name string) bool { return hasIndex && !view.isTracked(name, false) })
+}
+
+// ListChangedModes returns the tracked files of which the job has changed the executable bit.
+func (s *StepChanges) ListChangedModes(root *os.Root) (names []string) {
 	for old, f := range tree.Diff(s.before, s.files) {
 		hasOtherMode := old != nil && f != nil && old.Type == f.Type && old.IsExecutable != f.IsExecutable
-		if hasOtherMode && !tree.IsInGit(f.Name) && (!hasIndex || view.isTracked(f.Name, false)) {
+		if hasOtherMode && !tree.IsInGit(f.Name) {
 			names = append(names, f.Name)
 		}
 	}
-	return names
+	return s.SelectTracked(root, names)
 }
 
 // ListChangedSources returns pb.Outcome.ChangedSources. uploaded is the list of the job's upload.

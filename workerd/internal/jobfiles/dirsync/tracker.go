@@ -14,6 +14,10 @@ type Tracker struct {
 	*Record // the same as the Update's
 	request *pb.Workspace
 
+	// These two fields are for the workspace of a CI job.
+	HasSecrets bool         // its commands have secrets
+	EndedStep  *StepChanges // set by EndLastCommand
+
 	startedAt     int64
 	gitSettings   map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
 	tracksReads   bool                   // prepare is due, and access times show what it reads

@@ -17,6 +17,7 @@ import (
 // deleted, for download only. It returns the end of a message that says where they are, or "" if
 // nothing was stored.
 func (a *Attempt) withholdChanges(changes *dirsync.Changes, end WorkspaceEnd) string {
+	changes, _ = a.tracker.SplitSecret(changes)
 	if len(changes.Written)+len(changes.Deleted) == 0 || !a.workspace.storeForDownload(changes, end) {
 		return ""
 	}
