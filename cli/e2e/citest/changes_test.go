@@ -85,9 +85,12 @@ func TestStepStoresOnlyItsOwnChanges(t *testing.T) {
 	w.checkSteps(`FLAGS='--cache out' job 'touch gen out/cached a.o; git status'; weir job download 1 ../got`, 4, "job 1 has no artifacts")
 
 	// Job 2 has both artifacts and changes, and job 3 only changes.
-	w.checkSteps(`FLAGS='--artifact gen --artifact made' job 'echo new | tee made private >gen'; job 'echo newer >gen'
+	log := w.checkSteps(`FLAGS='--artifact gen --artifact made' job 'echo new | tee made private >gen'; job 'echo newer >gen'
 		weir job download 2 ../got; grep new ../got/made ../got/.weir-changes/files/private
 		weir job download 3 ../got; grep newer ../got/.weir-changes/files/gen`, 0)
+	if strings.Contains(log, "skipped") {
+		t.Errorf("an artifact conflicts with the same change:\n%s", log)
+	}
 	w.checkSteps(`FLAGS='--input 2' job 'test -e made; touch gen made; test ! -e .weir-changes'; test -z "$(git status --porcelain)"
 		FLAGS='--input 2' job 'echo old >gen; echo newer >made'; grep newer made; git diff --exit-code
 		FLAGS='--input 3' job true`, 4, "job 3 has no artifacts")

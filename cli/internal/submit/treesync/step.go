@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 
@@ -54,6 +55,9 @@ func (o *FileOptions) CollectJob(ctx context.Context, e *cmdenv.Env, cl *client.
 	if step.GetAreSent() {
 		applied, err = o.writeBackStep(ctx, e, cl, spec, job.Id)
 	}
+	if applied != nil {
+		o.skipDelivered(applied)
+	}
 	result = o.DownloadResult(ctx, e, cl, job, result)
 
 	loss := stepLoss{problem: ui.Clean(step.GetLoss())}
@@ -91,6 +95,16 @@ func (o *FileOptions) writeBackStep(
 		return err
 	})
 	return applied, err
+}
+
+// skipDelivered leaves those artifacts out of the download that the write-back has already put in their places.
+func (o *FileOptions) skipDelivered(applied *writeback.Applied) {
+	isDelivered := map[string]bool{}
+	for _, name := range slices.Concat(applied.Made, applied.Changed) {
+		isDelivered[name] = o.downloadsInPlace
+	}
+	o.Download.options.Only = func(name string) bool { return !isDelivered[path.Join(o.Tree.jobDir, name)] }
+	o.Download.followsWriteBack = o.downloadsInPlace
 }
 
 // OpenStepChanges returns the bundle with the changes of a CI step. It returns nil if the job has stored none, or if
