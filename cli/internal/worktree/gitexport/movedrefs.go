@@ -31,39 +31,40 @@ func (r *refs) splitRefs() (branches, others []ref) {
 // canFollowRefs reports whether followRefs would give the job all that a new plan gives it.
 func (x *export) canFollowRefs(last exportNote) bool {
 	_, err := os.Stat(filepath.Join(x.to, "shallow")) // with that file, the export lacks some ancestors of its refs
-	return err != nil && last.LacksOwnFiles && !x.scope.RefFiles && !x.hasTooManyPacks()
+	return err != nil && last.LacksOwnFiles && !x.scope.RefFiles && x.refs.head != "" && !x.hasTooManyPacks()
+}
+
+// exportedTips are the objects that an export's refs point to. The export has their histories.
+type exportedTips struct {
+	all      []string
+	branches []string // those whose names the export has too
 }
 
 // followRefs updates an export in which only the other branches and FETCH_HEAD have changed. It reports
 // whether it has done so: too many new commits need a new plan.
 func (x *export) followRefs(ctx context.Context) (isDone bool, err error) {
-	packed, err := os.ReadFile(filepath.Join(x.to, "packed-refs"))
+	exported, keptRefs, err := x.readExportedRefs()
 	if err != nil {
 		return false, err
 	}
-	files := exportFiles{}
-	exported := append(slices.Collect(maps.Values(x.refs.branches)), x.refs.head)
-	for line := range strings.Lines(string(packed)) {
-		object, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
-		exported = append(exported, object)
-		if isOtherBranch := (ref{name: name}).branchName() != "" && x.refs.branches[name] == ""; !isOtherBranch {
-			files["packed-refs"] = append(files["packed-refs"], line...)
-		}
-	}
 	branches, _ := x.refs.splitRefs()
-	x.addOtherRefs(files, branches, nil)
-	ids, err := x.listNewObjects(ctx, branches, exported)
-	if err != nil || len(ids) >= maxCommits {
+	commits, err := x.listNewCommits(ctx, branches, exported)
+	if err != nil || len(commits) >= maxCommits {
 		return false, err
 	}
+	names, err := x.listNewNames(ctx, branches, exported)
+	if err != nil {
+		return false, err
+	}
+	files := exportFiles{"packed-refs": keptRefs}
+	x.addOtherRefs(files, branches, nil)
 
 	if err := removeIfThere(x.noteFile); err != nil {
 		return false, err
 	}
-	if len(ids) > 0 {
-		if err := x.addObjects(ctx, ids); err != nil {
-			return false, err
-		}
+	// The export may have a few of these already. Finding that out would take longer than all the rest.
+	if err := x.copyObjects(ctx, slices.Concat(commits, names)); err != nil {
+		return false, err
 	}
 	if err := writeIfChanged(filepath.Join(x.to, "packed-refs"), files["packed-refs"]); err != nil {
 		return false, err
@@ -76,21 +77,56 @@ func (x *export) followRefs(ctx context.Context) (isDone bool, err error) {
 	return err == nil, err
 }
 
-// listNewObjects returns what branches and FETCH_HEAD add to an export that has the histories of some tips. It lists
-// at most maxCommits commits.
-func (x *export) listNewObjects(ctx context.Context, branches []ref, exportedTips []string) ([]string, error) {
-	var tips []string
-	for _, r := range branches {
-		tips = append(tips, r.object)
+// readExportedRefs returns the export's tips, and those lines of its packed-refs that are not of other branches.
+func (x *export) readExportedRefs() (tips exportedTips, keptRefs []byte, _ error) {
+	packed, err := os.ReadFile(filepath.Join(x.to, "packed-refs"))
+	tips.branches = append(slices.Collect(maps.Values(x.refs.branches)), x.refs.head)
+	for line := range strings.Lines(string(packed)) {
+		object, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+		if isBranch := (ref{name: name}).branchName() != ""; isBranch && x.refs.branches[name] == "" {
+			tips.branches = append(tips.branches, object)
+		} else {
+			tips.all = append(tips.all, object)
+			keptRefs = append(keptRefs, line...)
+		}
 	}
-	moved := subtractIDs(slices.Clone(tips), exportedTips)
+	fetched, _ := os.ReadFile(filepath.Join(x.to, "FETCH_HEAD")) // missing until the first fetch
+	for line := range strings.Lines(string(fetched)) {
+		object, _, _ := strings.Cut(line, "\t")
+		tips.all = append(tips.all, object)
+	}
+	tips.all = append(tips.all, tips.branches...)
+	return tips, keptRefs, err
+}
+
+// listNewCommits returns up to maxCommits commits that branches and FETCH_HEAD add, and the fetched tags.
+func (x *export) listNewCommits(ctx context.Context, branches []ref, exported exportedTips) ([]string, error) {
+	tips := listRefObjects(branches)
 	for _, f := range x.refs.fetched {
 		tips = append(tips, f.object)
 	}
-	out, err := x.listRange(ctx, tips, exportedTips, "--objects", "--no-object-names", "--filter=tree:0", fmt.Sprint("--max-count=", maxCommits))
-	if err != nil || x.scope.addedFiles == noAddedFiles {
-		return strings.Fields(out), err
+	out, err := x.listRange(ctx, tips, exported.all, "--objects", "--no-object-names", "--filter=tree:0", fmt.Sprint("--max-count=", maxCommits))
+	return strings.Fields(out), err
+}
+
+// listNewNames returns the trees of the branches that have moved, without those of HEAD and of their former tips.
+func (x *export) listNewNames(ctx context.Context, branches []ref, exported exportedTips) ([]string, error) {
+	moved := subtractIDs(listRefObjects(branches), exported.branches)
+	if len(moved) == 0 || x.scope.addedFiles == noAddedFiles {
+		return nil, nil
 	}
 	names, err := x.listObjects(ctx, moved, "--no-walk", "--filter=blob:none")
-	return append(strings.Fields(out), slices.DeleteFunc(names, isMissingObject)...), err
+	if err != nil {
+		return nil, err
+	}
+	former := subtractIDs(slices.Clone(exported.branches), listRefObjects(branches))
+	known, err := x.listObjects(ctx, append(former, x.refs.head), "--no-walk", "--filter=blob:none")
+	return slices.DeleteFunc(subtractIDs(names, known), isMissingObject), err
+}
+
+func listRefObjects(refs []ref) (objects []string) {
+	for _, r := range refs {
+		objects = append(objects, r.object)
+	}
+	return objects
 }
