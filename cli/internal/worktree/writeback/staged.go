@@ -79,7 +79,7 @@ func storeObjects(ctx context.Context, dir string, names []string) (map[string]s
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(scratch)
+	defer func() { _ = os.RemoveAll(scratch) }() // a leftover only takes a little room
 	env := []string{"GIT_INDEX_FILE=" + filepath.Join(scratch, "index")}
 	if _, err := gitcmd.RunWithEnv(ctx, dir, env, names, "update-index", "--add", "--remove", "-z", "--stdin"); err != nil {
 		return nil, err
