@@ -30,6 +30,7 @@ type fixture struct {
 	root          *os.Root
 	request       *pb.Workspace
 	prepare       string // the JobSpec.prepare of the commands
+	repeatsUpdate bool   // as after an outage of the cluster
 }
 
 // newFixture runs a script in a new repository, and commits the result.
@@ -117,6 +118,10 @@ func (f *fixture) beginCommand() {
 		testenv.Must(f, last.Refresh(f.root))
 	}
 	f.request.Command++
+	if f.repeatsUpdate && f.Tracker != nil {
+		_, err = Apply(f.Context(), f.root, last, upload, f.request, nil)
+		testenv.Must(f, err)
+	}
 	f.update, err = Apply(f.Context(), f.root, last, upload, f.request, nil)
 	testenv.Must(f, err)
 	if f.update.IsCold() {

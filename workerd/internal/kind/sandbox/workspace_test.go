@@ -79,3 +79,23 @@ func TestNewWorkspaceReusesOnlyTheOutputsOfItsOwnCommand(t *testing.T) {
 	w.Run(job("touch build/out", &pb.Workspace{Id: "tree", Command: 1})).Want(files.Succeeded, "", "0 of 1 source files count as changed")
 	w.Run(job("test .gitignore -nt build/out", &pb.Workspace{Id: "other", Command: 1})).Want(files.Succeeded, "", "another command last built in build\n")
 }
+
+func TestStepsInContainersFillTheirCaches(t *testing.T) {
+	b := newFixture(t, container.Limits{})
+	cluster := new(files.Cluster)
+	w := cluster.NewWorker(t, b.executor, t.TempDir())
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte("build\n"), 0o644))
+	upload := cluster.UploadLayer(t, new(files.Stack), dir)
+	step := func(ciJob string, number uint64, script string) *pb.JobSpec {
+		rules := &pb.SharingRules{IsStep: true, Previous: number - 1}
+		return &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: shell(script)}, Upload: upload.Files[0], Layers: upload, CiRun: &pb.CIRun{},
+			Caches: []string{"build", "/store"}, Workspace: &pb.Workspace{Id: ciJob, Command: number, Rules: rules}}
+	}
+	const first, second = "echo CI=$CI, has $(cat build/n /store/n ~/n 2>/dev/null).", "for d in build /store ~; do echo x >>$d/n; done"
+	w.Run(step("one", 1, first)).Want(files.Succeeded, "", "CI=true, has .")
+	w.Run(step("one", 2, second)).Want(files.Succeeded, "")
+	w.Run(step("one", 3, first)).Want(files.Succeeded, "", "has x x x.")
+	w.Run(step("two", 1, first)).Want(files.Succeeded, "", "has x x.", "0 of 1 source files count as changed")
+	w.Run(step("lost", 2, second)).Want(files.Failed, "the command did not start", "lacks the files of the earlier steps")
+}
