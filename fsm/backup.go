@@ -203,6 +203,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	s.audit.keepContinuation(&old.audit)
 	s.keepCapabilities(old, isOwnSnapshot)
 	s.keepIssuers(old)
+	s.keepDates(old)
 	for _, r := range slices.Collect(s.running.all()) {
 		j, _ := s.jobs.get(r.id)
 		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restoredMessage})

@@ -125,7 +125,7 @@ func (b *builder) addCapability(c *Capability) error {
 		}
 	}
 	b.s.caps.add(c)
-	return validateTimes(what, c.Created, c.Revoked)
+	return validateTimes(what, c.Created, c.Revoked, c.Expires, c.WarnsFrom, c.Used)
 }
 
 // addWorker adds w after setting its counts to zero.

@@ -10,6 +10,7 @@ type capabilityTable struct {
 	records   dict[uint64, *Capability] // by number
 	last      uint64                    // the highest number that was assigned
 	adminMade bool                      // an admin capability exists or existed
+	usesSince int64                     // since when uses are recorded; 0: not yet
 
 	byToken dict[string, uint64]     // numbers, by the hash of the secret
 	revoked table[revokedCapability] // by the time of revocation
@@ -103,6 +104,9 @@ func (t *capabilityTable) revoke(cp *Capability, now int64) {
 	t.add(&next)
 }
 
+// replace stores a changed copy of a capability. Its token, kind and revocation must be the same.
+func (t *capabilityTable) replace(next Capability) { t.records.set(next.number, &next) }
+
 // setOrigin records the cluster that a capability comes from. An empty id means this cluster.
 func (t *capabilityTable) setOrigin(cp *Capability, cluster string) {
 	next := *cp
@@ -111,10 +115,12 @@ func (t *capabilityTable) setOrigin(cp *Capability, cluster string) {
 }
 
 // rewind adjusts the records when the cluster's time is set back. It does not update the indexes.
+// Dates of expiry stay, so that a capability that wrong clocks have made expire works again.
 func (t *capabilityTable) rewind(change timeChange) {
+	change.clampToNow(&t.usesSince)
 	for _, old := range slices.Collect(t.all()) {
 		c := *old
-		change.clampToNow(&c.Created, &c.Revoked)
+		change.clampToNow(&c.Created, &c.Revoked, &c.Used)
 		t.records.set(c.number, &c)
 	}
 }

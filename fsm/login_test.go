@@ -100,3 +100,27 @@ func TestFullRuleLocksOutNoOther(t *testing.T) {
 	fsmtest.Apply(t, s, fsmtest.AddLogin("0", "cap-1", loginMs)) // a renewal
 	fsmtest.Apply(t, s, fsmtest.AddLogin("main", "cap-2", loginMs))
 }
+
+func TestDatesOfExpiryOutlastRestoreAndSetTime(t *testing.T) {
+	s := stateWithRules(t)
+	hasExpired := func(id string) bool {
+		c, _ := s.Capability(id)
+		return c.HasExpired(s.Now())
+	}
+	begun := s.Now()
+	fsmtest.Apply(t, s, fsmtest.SetExpiry("cap-2", 1))
+	saved := snapshot(t, s)
+	fsmtest.Apply(t, s, fsmtest.SetExpiry("cap-1", loginMs))
+	fsmtest.Apply(t, s, fsmtest.SetExpiry("cap-2", 0))
+	fsmtest.Apply(t, s, fsmtest.At(begun+2*loginMs, fsmtest.Tick())) // the clocks are wrong
+	for _, c := range restoreCommands(saved, 1) {
+		fsmtest.Apply(t, s, c)
+	}
+	if !hasExpired("cap-1") || hasExpired("cap-2") {
+		t.Error("the restore has brought back the snapshot's dates")
+	}
+	fsmtest.Apply(t, s, fsmtest.SetTime(begun))
+	if c, _ := s.Capability("cap-1"); hasExpired("cap-1") || c.Expires != begun+loginMs {
+		t.Errorf("after the time was set back to %d, the capability expires at %d", begun, c.Expires)
+	}
+}

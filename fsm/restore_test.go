@@ -27,6 +27,8 @@ func busyState(t testing.TB, commands int) *fsm.State {
 	for range commands {
 		s.Apply(g.Next(s))
 	}
+	s.Apply(fsmtest.CreatePool("staffed", &pb.PoolConfig{})) // the random commands may have left no worker
+	s.Apply(fsmtest.RegisterWorker("staffed", "w1", 1))
 	return s
 }
 

@@ -133,6 +133,13 @@ groups:
           summary: "{{ $value }} artifacts or uploaded directories are lost"
           action: "run 'weir status': it names their jobs; bring back a copy, or run those jobs again. The alert ends when the files are back or expire"
 
+      - alert: WeirCapabilityExpires
+        expr: max by (capability) (weir_capability_expiry_seconds) - time()
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "capability {{ $labels.capability }} is in use, and expires in {{ $value | humanizeDuration }}"
+          action: "extend it with 'weir cap expire {{ $labels.capability }} 90d', or replace it"
       - alert: WeirBackupOld
         expr: time() - max(weir_last_backup_seconds > 0) > 3 * 3600
         for: 5m

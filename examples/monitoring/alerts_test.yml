@@ -244,6 +244,19 @@ tests:
               summary: "3 artifacts or uploaded directories are lost"
               action: "run 'weir status': it names their jobs; bring back a copy, or run those jobs again. The alert ends when the files are back or expire"
       - {eval_time: 22m, alertname: WeirFilesLost, exp_alerts: []}
+  - name: a capability is about to expire, and is extended
+    interval: 1m
+    input_series:
+      - {series: 'weir_capability_expiry_seconds{instance="n1", capability="cap-9"}', values: '90000x60'}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: WeirCapabilityExpires
+        exp_alerts:
+          - exp_labels: {severity: ticket, capability: cap-9}
+            exp_annotations:
+              summary: "capability cap-9 is in use, and expires in 1d 0h 0m 0s"
+              action: "extend it with 'weir cap expire cap-9 90d', or replace it"
+      - {eval_time: 70m, alertname: WeirCapabilityExpires, exp_alerts: []}
   - name: the first backup comes after 25 hours, and is the last
     interval: 1m
     input_series:

@@ -73,6 +73,8 @@ func NewGenerator(seed uint64) *Generator {
 		{1, g.createRule},
 		{2, g.addLogin},
 		{1, g.setIssuer},
+		{1, g.setExpiry},
+		{1, g.noteUsed},
 	}
 	for _, m := range g.commands {
 		g.total += m.weight

@@ -170,7 +170,7 @@ func (g *Generator) createCapability(*fsm.State) *pb.Command {
 		c.Pools = append(c.Pools, g.poolName())
 	}
 	return &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
-		Capability: c, TokenSha256: Sum(g.randomName("token", 200)), FirstAdmin: g.oneIn(4),
+		Capability: c, TokenSha256: Sum(g.randomName("token", 200)), FirstAdmin: g.oneIn(4), ValidForMs: g.r.Int64N(5) / 4 * 60_000,
 	}}}
 }
 

@@ -62,3 +62,18 @@ func (g *Generator) addLogin(s *fsm.State) *pb.Command {
 }
 
 func (g *Generator) setIssuer(*fsm.State) *pb.Command { return SetIssuer(g.randomIssuer(), g.oneIn(2)) }
+
+// SetExpiry returns a command that makes a capability expire in ms, or never.
+func SetExpiry(id string, ms int64) *pb.Command {
+	return &pb.Command{MinLevel: fsm.ExpiryLevel, Op: &pb.Command_SetExpiry{SetExpiry: &pb.SetExpiry{Id: id, ValidForMs: ms}}}
+}
+
+// setExpiry sometimes asks for a negative time.
+func (g *Generator) setExpiry(*fsm.State) *pb.Command {
+	return SetExpiry(g.randomName("cap-", 20), []int64{-1, 0, 60_000, fsm.MaxLifetime}[g.r.IntN(4)])
+}
+
+func (g *Generator) noteUsed(*fsm.State) *pb.Command {
+	note := &pb.NoteUsed{Ids: []string{g.randomName("cap-", 5), g.randomName("cap-", 40)}}
+	return &pb.Command{MinLevel: fsm.ExpiryLevel, Op: &pb.Command_NoteUsed{NoteUsed: note}}
+}

@@ -128,7 +128,7 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 	sent := time.Now()
 	opts := append([]grpc.CallOption{grpc.Header(&header)}, call.opts...)
 	err = n.conn.Invoke(c.pool.outgoingContext(ctx), call.method, call.args, call.reply, opts...)
-	c.notices.reportStaleState(header)
+	c.notices.reportHeader(header)
 	if err != nil && context.Cause(ctx) == errLate {
 		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
 	}

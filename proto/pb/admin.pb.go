@@ -1242,7 +1242,8 @@ type CreateCapabilityRequest struct {
 	TokenSha256 []byte                 `protobuf:"bytes,5,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
 	// Makes a rule for logins, whose token opens nothing. A leader of 0.13.0 ignores the field, so check the reply.
 	Trust         *Trust `protobuf:"bytes,6,opt,name=trust,proto3" json:"trust,omitempty"`
-	IssuerKeys    []byte `protobuf:"bytes,7,opt,name=issuer_keys,json=issuerKeys,proto3" json:"issuer_keys,omitempty"` // a JSON Web Key Set; empty: the leader fetches the keys of a new issuer
+	IssuerKeys    []byte `protobuf:"bytes,7,opt,name=issuer_keys,json=issuerKeys,proto3" json:"issuer_keys,omitempty"`    // a JSON Web Key Set; empty: the leader fetches the keys of a new issuer
+	ValidForMs    int64  `protobuf:"varint,8,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // 0: it never expires. A leader of 0.13.0 ignores this field too.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1326,6 +1327,109 @@ func (x *CreateCapabilityRequest) GetIssuerKeys() []byte {
 	return nil
 }
 
+func (x *CreateCapabilityRequest) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+type ExpireCapabilityRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ValidForMs    int64                  `protobuf:"varint,2,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // from now; 0: it never expires
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireCapabilityRequest) Reset() {
+	*x = ExpireCapabilityRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireCapabilityRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireCapabilityRequest) ProtoMessage() {}
+
+func (x *ExpireCapabilityRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireCapabilityRequest.ProtoReflect.Descriptor instead.
+func (*ExpireCapabilityRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ExpireCapabilityRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ExpireCapabilityRequest) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+type ExpireCapabilityReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireCapabilityReply) Reset() {
+	*x = ExpireCapabilityReply{}
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireCapabilityReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireCapabilityReply) ProtoMessage() {}
+
+func (x *ExpireCapabilityReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireCapabilityReply.ProtoReflect.Descriptor instead.
+func (*ExpireCapabilityReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ExpireCapabilityReply) GetCapability() *Capability {
+	if x != nil {
+		return x.Capability
+	}
+	return nil
+}
+
 type LogInRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	IdentityToken string                 `protobuf:"bytes,1,opt,name=identity_token,json=identityToken,proto3" json:"identity_token,omitempty"` // a JSON Web Token, which is never stored or logged
@@ -1337,7 +1441,7 @@ type LogInRequest struct {
 
 func (x *LogInRequest) Reset() {
 	*x = LogInRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1453,7 @@ func (x *LogInRequest) String() string {
 func (*LogInRequest) ProtoMessage() {}
 
 func (x *LogInRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1466,7 @@ func (x *LogInRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
 func (*LogInRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogInRequest) GetIdentityToken() string {
@@ -1398,7 +1502,7 @@ type LogInReply struct {
 
 func (x *LogInReply) Reset() {
 	*x = LogInReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1514,7 @@ func (x *LogInReply) String() string {
 func (*LogInReply) ProtoMessage() {}
 
 func (x *LogInReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1527,7 @@ func (x *LogInReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInReply.ProtoReflect.Descriptor instead.
 func (*LogInReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogInReply) GetCapability() string {
@@ -1464,7 +1568,7 @@ type SetIssuerKeysRequest struct {
 
 func (x *SetIssuerKeysRequest) Reset() {
 	*x = SetIssuerKeysRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1580,7 @@ func (x *SetIssuerKeysRequest) String() string {
 func (*SetIssuerKeysRequest) ProtoMessage() {}
 
 func (x *SetIssuerKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1593,7 @@ func (x *SetIssuerKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerKeysRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetIssuerKeysRequest) GetIssuer() string {
@@ -1514,7 +1618,7 @@ type SetIssuerKeysReply struct {
 
 func (x *SetIssuerKeysReply) Reset() {
 	*x = SetIssuerKeysReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1630,7 @@ func (x *SetIssuerKeysReply) String() string {
 func (*SetIssuerKeysReply) ProtoMessage() {}
 
 func (x *SetIssuerKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1643,7 @@ func (x *SetIssuerKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerKeysReply.ProtoReflect.Descriptor instead.
 func (*SetIssuerKeysReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 type ListCapabilitiesRequest struct {
@@ -1552,7 +1656,7 @@ type ListCapabilitiesRequest struct {
 
 func (x *ListCapabilitiesRequest) Reset() {
 	*x = ListCapabilitiesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1668,7 @@ func (x *ListCapabilitiesRequest) String() string {
 func (*ListCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1681,7 @@ func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListCapabilitiesRequest) GetRevoked() bool {
@@ -1597,15 +1701,17 @@ func (x *ListCapabilitiesRequest) GetStale() bool {
 type ListCapabilitiesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capabilities  []*Capability          `protobuf:"bytes,1,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
-	Issuers       []*Issuer              `protobuf:"bytes,2,rep,name=issuers,proto3" json:"issuers,omitempty"`   // without their keys
-	Audience      string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"` // of the identity tokens for this cluster; empty before its first rule
+	Issuers       []*Issuer              `protobuf:"bytes,2,rep,name=issuers,proto3" json:"issuers,omitempty"`                               // without their keys
+	Audience      string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`                             // of the identity tokens for this cluster; empty before its first rule
+	NowMs         int64                  `protobuf:"varint,4,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`                     // the time with which the dates of expiry are compared
+	UsesSinceMs   int64                  `protobuf:"varint,5,opt,name=uses_since_ms,json=usesSinceMs,proto3" json:"uses_since_ms,omitempty"` // since when the cluster records uses; 0: it does not yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListCapabilitiesReply) Reset() {
 	*x = ListCapabilitiesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1723,7 @@ func (x *ListCapabilitiesReply) String() string {
 func (*ListCapabilitiesReply) ProtoMessage() {}
 
 func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1736,7 @@ func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesReply.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListCapabilitiesReply) GetCapabilities() []*Capability {
@@ -1654,6 +1760,20 @@ func (x *ListCapabilitiesReply) GetAudience() string {
 	return ""
 }
 
+func (x *ListCapabilitiesReply) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+func (x *ListCapabilitiesReply) GetUsesSinceMs() int64 {
+	if x != nil {
+		return x.UsesSinceMs
+	}
+	return 0
+}
+
 type RevokeCapabilityRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1663,7 +1783,7 @@ type RevokeCapabilityRequest struct {
 
 func (x *RevokeCapabilityRequest) Reset() {
 	*x = RevokeCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1795,7 @@ func (x *RevokeCapabilityRequest) String() string {
 func (*RevokeCapabilityRequest) ProtoMessage() {}
 
 func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1808,7 @@ func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RevokeCapabilityRequest) GetId() string {
@@ -1707,7 +1827,7 @@ type RevokeCapabilityReply struct {
 
 func (x *RevokeCapabilityReply) Reset() {
 	*x = RevokeCapabilityReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1839,7 @@ func (x *RevokeCapabilityReply) String() string {
 func (*RevokeCapabilityReply) ProtoMessage() {}
 
 func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1852,7 @@ func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityReply.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RevokeCapabilityReply) GetCapability() *Capability {
@@ -1753,7 +1873,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1885,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1898,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListWorkersRequest) GetPool() string {
@@ -1811,7 +1931,7 @@ type ListWorkersReply struct {
 
 func (x *ListWorkersReply) Reset() {
 	*x = ListWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1943,7 @@ func (x *ListWorkersReply) String() string {
 func (*ListWorkersReply) ProtoMessage() {}
 
 func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1956,7 @@ func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersReply.ProtoReflect.Descriptor instead.
 func (*ListWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListWorkersReply) GetWorkers() []*Worker {
@@ -1856,7 +1976,7 @@ type ForgetWorkerRequest struct {
 
 func (x *ForgetWorkerRequest) Reset() {
 	*x = ForgetWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1988,7 @@ func (x *ForgetWorkerRequest) String() string {
 func (*ForgetWorkerRequest) ProtoMessage() {}
 
 func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +2001,7 @@ func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ForgetWorkerRequest) GetPool() string {
@@ -1906,7 +2026,7 @@ type ForgetWorkerReply struct {
 
 func (x *ForgetWorkerReply) Reset() {
 	*x = ForgetWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +2038,7 @@ func (x *ForgetWorkerReply) String() string {
 func (*ForgetWorkerReply) ProtoMessage() {}
 
 func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2051,7 @@ func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerReply.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 type PauseWorkersRequest struct {
@@ -1948,7 +2068,7 @@ type PauseWorkersRequest struct {
 
 func (x *PauseWorkersRequest) Reset() {
 	*x = PauseWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2080,7 @@ func (x *PauseWorkersRequest) String() string {
 func (*PauseWorkersRequest) ProtoMessage() {}
 
 func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2093,7 @@ func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersRequest.ProtoReflect.Descriptor instead.
 func (*PauseWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PauseWorkersRequest) GetPool() string {
@@ -2027,7 +2147,7 @@ type PauseWorkersReply struct {
 
 func (x *PauseWorkersReply) Reset() {
 	*x = PauseWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2159,7 @@ func (x *PauseWorkersReply) String() string {
 func (*PauseWorkersReply) ProtoMessage() {}
 
 func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2172,7 @@ func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersReply.ProtoReflect.Descriptor instead.
 func (*PauseWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PauseWorkersReply) GetWorkers() []string {
@@ -2072,7 +2192,7 @@ type ShowPoolRequest struct {
 
 func (x *ShowPoolRequest) Reset() {
 	*x = ShowPoolRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2204,7 @@ func (x *ShowPoolRequest) String() string {
 func (*ShowPoolRequest) ProtoMessage() {}
 
 func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2217,7 @@ func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowPoolRequest.ProtoReflect.Descriptor instead.
 func (*ShowPoolRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ShowPoolRequest) GetName() string {
@@ -2127,7 +2247,7 @@ type PoolView struct {
 
 func (x *PoolView) Reset() {
 	*x = PoolView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2139,7 +2259,7 @@ func (x *PoolView) String() string {
 func (*PoolView) ProtoMessage() {}
 
 func (x *PoolView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2152,7 +2272,7 @@ func (x *PoolView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolView.ProtoReflect.Descriptor instead.
 func (*PoolView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PoolView) GetPool() *Pool {
@@ -2206,7 +2326,7 @@ type JobView struct {
 
 func (x *JobView) Reset() {
 	*x = JobView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2338,7 @@ func (x *JobView) String() string {
 func (*JobView) ProtoMessage() {}
 
 func (x *JobView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2351,7 @@ func (x *JobView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobView.ProtoReflect.Descriptor instead.
 func (*JobView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JobView) GetJob() uint64 {
@@ -2339,7 +2459,7 @@ type WorkerView struct {
 
 func (x *WorkerView) Reset() {
 	*x = WorkerView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2471,7 @@ func (x *WorkerView) String() string {
 func (*WorkerView) ProtoMessage() {}
 
 func (x *WorkerView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2484,7 @@ func (x *WorkerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerView.ProtoReflect.Descriptor instead.
 func (*WorkerView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WorkerView) GetWorker() *Worker {
@@ -2427,7 +2547,7 @@ type ShareView struct {
 
 func (x *ShareView) Reset() {
 	*x = ShareView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2559,7 @@ func (x *ShareView) String() string {
 func (*ShareView) ProtoMessage() {}
 
 func (x *ShareView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2572,7 @@ func (x *ShareView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareView.ProtoReflect.Descriptor instead.
 func (*ShareView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ShareView) GetClient() string {
@@ -2522,7 +2642,7 @@ type ShowWorkerRequest struct {
 
 func (x *ShowWorkerRequest) Reset() {
 	*x = ShowWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2654,7 @@ func (x *ShowWorkerRequest) String() string {
 func (*ShowWorkerRequest) ProtoMessage() {}
 
 func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2667,7 @@ func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ShowWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ShowWorkerRequest) GetPool() string {
@@ -2585,7 +2705,7 @@ type EvictJobsRequest struct {
 
 func (x *EvictJobsRequest) Reset() {
 	*x = EvictJobsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2717,7 @@ func (x *EvictJobsRequest) String() string {
 func (*EvictJobsRequest) ProtoMessage() {}
 
 func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2730,7 @@ func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsRequest.ProtoReflect.Descriptor instead.
 func (*EvictJobsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *EvictJobsRequest) GetPool() string {
@@ -2658,7 +2778,7 @@ type EvictJobsReply struct {
 
 func (x *EvictJobsReply) Reset() {
 	*x = EvictJobsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2790,7 @@ func (x *EvictJobsReply) String() string {
 func (*EvictJobsReply) ProtoMessage() {}
 
 func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2803,7 @@ func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsReply.ProtoReflect.Descriptor instead.
 func (*EvictJobsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *EvictJobsReply) GetJobs() []uint64 {
@@ -2732,7 +2852,7 @@ type UpdateWorkerRequest struct {
 
 func (x *UpdateWorkerRequest) Reset() {
 	*x = UpdateWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2864,7 @@ func (x *UpdateWorkerRequest) String() string {
 func (*UpdateWorkerRequest) ProtoMessage() {}
 
 func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2877,7 @@ func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UpdateWorkerRequest) GetPool() string {
@@ -2790,7 +2910,7 @@ type UpdateWorkerReply struct {
 
 func (x *UpdateWorkerReply) Reset() {
 	*x = UpdateWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2922,7 @@ func (x *UpdateWorkerReply) String() string {
 func (*UpdateWorkerReply) ProtoMessage() {}
 
 func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2935,7 @@ func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerReply.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UpdateWorkerReply) GetOver() bool {
@@ -2833,7 +2953,7 @@ type SetTimeRequest struct {
 
 func (x *SetTimeRequest) Reset() {
 	*x = SetTimeRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2965,7 @@ func (x *SetTimeRequest) String() string {
 func (*SetTimeRequest) ProtoMessage() {}
 
 func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2978,7 @@ func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeRequest.ProtoReflect.Descriptor instead.
 func (*SetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type SetTimeReply struct {
@@ -2871,7 +2991,7 @@ type SetTimeReply struct {
 
 func (x *SetTimeReply) Reset() {
 	*x = SetTimeReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[49]
+	mi := &file_weir_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +3003,7 @@ func (x *SetTimeReply) String() string {
 func (*SetTimeReply) ProtoMessage() {}
 
 func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[49]
+	mi := &file_weir_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +3016,7 @@ func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeReply.ProtoReflect.Descriptor instead.
 func (*SetTimeReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetTimeReply) GetNowMs() int64 {
@@ -2921,7 +3041,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[50]
+	mi := &file_weir_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2933,7 +3053,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[50]
+	mi := &file_weir_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3066,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type ClusterSettings struct {
@@ -2958,7 +3078,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_weir_v1_admin_proto_msgTypes[51]
+	mi := &file_weir_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3090,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[51]
+	mi := &file_weir_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3103,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ClusterSettings) GetWebUrl() string {
@@ -3002,7 +3122,7 @@ type ChangeSettingsRequest struct {
 
 func (x *ChangeSettingsRequest) Reset() {
 	*x = ChangeSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[52]
+	mi := &file_weir_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3134,7 @@ func (x *ChangeSettingsRequest) String() string {
 func (*ChangeSettingsRequest) ProtoMessage() {}
 
 func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[52]
+	mi := &file_weir_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3147,7 @@ func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeSettingsRequest) GetWebUrl() string {
@@ -3050,7 +3170,7 @@ type ListChangesRequest struct {
 
 func (x *ListChangesRequest) Reset() {
 	*x = ListChangesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[53]
+	mi := &file_weir_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3182,7 @@ func (x *ListChangesRequest) String() string {
 func (*ListChangesRequest) ProtoMessage() {}
 
 func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[53]
+	mi := &file_weir_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3195,7 @@ func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesRequest.ProtoReflect.Descriptor instead.
 func (*ListChangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListChangesRequest) GetAfter() uint64 {
@@ -3124,7 +3244,7 @@ type ListChangesReply struct {
 
 func (x *ListChangesReply) Reset() {
 	*x = ListChangesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[54]
+	mi := &file_weir_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3256,7 @@ func (x *ListChangesReply) String() string {
 func (*ListChangesReply) ProtoMessage() {}
 
 func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[54]
+	mi := &file_weir_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3269,7 @@ func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesReply.ProtoReflect.Descriptor instead.
 func (*ListChangesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListChangesReply) GetChanges() []*Change {
@@ -3258,7 +3378,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x12ListClientsRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"=\n" +
 	"\x10ListClientsReply\x12)\n" +
-	"\aclients\x18\x01 \x03(\v2\x0f.weir.v1.ClientR\aclients\"\xf2\x01\n" +
+	"\aclients\x18\x01 \x03(\v2\x0f.weir.v1.ClientR\aclients\"\x94\x02\n" +
 	"\x17CreateCapabilityRequest\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.weir.v1.CapabilityKindR\x04kind\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x14\n" +
@@ -3267,7 +3387,17 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\ftoken_sha256\x18\x05 \x01(\fR\vtokenSha256\x12$\n" +
 	"\x05trust\x18\x06 \x01(\v2\x0e.weir.v1.TrustR\x05trust\x12\x1f\n" +
 	"\vissuer_keys\x18\a \x01(\fR\n" +
-	"issuerKeys\"p\n" +
+	"issuerKeys\x12 \n" +
+	"\fvalid_for_ms\x18\b \x01(\x03R\n" +
+	"validForMs\"K\n" +
+	"\x17ExpireCapabilityRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\fvalid_for_ms\x18\x02 \x01(\x03R\n" +
+	"validForMs\"L\n" +
+	"\x15ExpireCapabilityReply\x123\n" +
+	"\n" +
+	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
+	"capability\"p\n" +
 	"\fLogInRequest\x12%\n" +
 	"\x0eidentity_token\x18\x01 \x01(\tR\ridentityToken\x12!\n" +
 	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12\x16\n" +
@@ -3287,11 +3417,13 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x12SetIssuerKeysReply\"I\n" +
 	"\x17ListCapabilitiesRequest\x12\x18\n" +
 	"\arevoked\x18\x01 \x01(\bR\arevoked\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x97\x01\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xd2\x01\n" +
 	"\x15ListCapabilitiesReply\x127\n" +
 	"\fcapabilities\x18\x01 \x03(\v2\x13.weir.v1.CapabilityR\fcapabilities\x12)\n" +
 	"\aissuers\x18\x02 \x03(\v2\x0f.weir.v1.IssuerR\aissuers\x12\x1a\n" +
-	"\baudience\x18\x03 \x01(\tR\baudience\")\n" +
+	"\baudience\x18\x03 \x01(\tR\baudience\x12\x15\n" +
+	"\x06now_ms\x18\x04 \x01(\x03R\x05nowMs\x12\"\n" +
+	"\ruses_since_ms\x18\x05 \x01(\x03R\vusesSinceMs\")\n" +
 	"\x17RevokeCapabilityRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"L\n" +
 	"\x15RevokeCapabilityReply\x123\n" +
@@ -3406,7 +3538,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x0f.weir.v1.ChangeR\achanges\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\x04R\tnextAfter\x12\x1c\n" +
-	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\x81\x11\n" +
+	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xd7\x11\n" +
 	"\fAdminService\x12>\n" +
 	"\tAdminInit\x12\x19.weir.v1.AdminInitRequest\x1a\x16.weir.v1.NewCapability\x12B\n" +
 	"\n" +
@@ -3430,7 +3562,8 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\vListClients\x12\x1b.weir.v1.ListClientsRequest\x1a\x19.weir.v1.ListClientsReply\x12L\n" +
 	"\x10CreateCapability\x12 .weir.v1.CreateCapabilityRequest\x1a\x16.weir.v1.NewCapability\x12T\n" +
 	"\x10ListCapabilities\x12 .weir.v1.ListCapabilitiesRequest\x1a\x1e.weir.v1.ListCapabilitiesReply\x12T\n" +
-	"\x10RevokeCapability\x12 .weir.v1.RevokeCapabilityRequest\x1a\x1e.weir.v1.RevokeCapabilityReply\x123\n" +
+	"\x10RevokeCapability\x12 .weir.v1.RevokeCapabilityRequest\x1a\x1e.weir.v1.RevokeCapabilityReply\x12T\n" +
+	"\x10ExpireCapability\x12 .weir.v1.ExpireCapabilityRequest\x1a\x1e.weir.v1.ExpireCapabilityReply\x123\n" +
 	"\x05LogIn\x12\x15.weir.v1.LogInRequest\x1a\x13.weir.v1.LogInReply\x12K\n" +
 	"\rSetIssuerKeys\x12\x1d.weir.v1.SetIssuerKeysRequest\x1a\x1b.weir.v1.SetIssuerKeysReply\x12E\n" +
 	"\vListWorkers\x12\x1b.weir.v1.ListWorkersRequest\x1a\x19.weir.v1.ListWorkersReply\x12=\n" +
@@ -3457,7 +3590,7 @@ func file_weir_v1_admin_proto_rawDescGZIP() []byte {
 	return file_weir_v1_admin_proto_rawDescData
 }
 
-var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_weir_v1_admin_proto_goTypes = []any{
 	(*AdminInitRequest)(nil),        // 0: weir.v1.AdminInitRequest
 	(*NewCapability)(nil),           // 1: weir.v1.NewCapability
@@ -3483,141 +3616,146 @@ var file_weir_v1_admin_proto_goTypes = []any{
 	(*ListClientsRequest)(nil),      // 21: weir.v1.ListClientsRequest
 	(*ListClientsReply)(nil),        // 22: weir.v1.ListClientsReply
 	(*CreateCapabilityRequest)(nil), // 23: weir.v1.CreateCapabilityRequest
-	(*LogInRequest)(nil),            // 24: weir.v1.LogInRequest
-	(*LogInReply)(nil),              // 25: weir.v1.LogInReply
-	(*SetIssuerKeysRequest)(nil),    // 26: weir.v1.SetIssuerKeysRequest
-	(*SetIssuerKeysReply)(nil),      // 27: weir.v1.SetIssuerKeysReply
-	(*ListCapabilitiesRequest)(nil), // 28: weir.v1.ListCapabilitiesRequest
-	(*ListCapabilitiesReply)(nil),   // 29: weir.v1.ListCapabilitiesReply
-	(*RevokeCapabilityRequest)(nil), // 30: weir.v1.RevokeCapabilityRequest
-	(*RevokeCapabilityReply)(nil),   // 31: weir.v1.RevokeCapabilityReply
-	(*ListWorkersRequest)(nil),      // 32: weir.v1.ListWorkersRequest
-	(*ListWorkersReply)(nil),        // 33: weir.v1.ListWorkersReply
-	(*ForgetWorkerRequest)(nil),     // 34: weir.v1.ForgetWorkerRequest
-	(*ForgetWorkerReply)(nil),       // 35: weir.v1.ForgetWorkerReply
-	(*PauseWorkersRequest)(nil),     // 36: weir.v1.PauseWorkersRequest
-	(*PauseWorkersReply)(nil),       // 37: weir.v1.PauseWorkersReply
-	(*ShowPoolRequest)(nil),         // 38: weir.v1.ShowPoolRequest
-	(*PoolView)(nil),                // 39: weir.v1.PoolView
-	(*JobView)(nil),                 // 40: weir.v1.JobView
-	(*WorkerView)(nil),              // 41: weir.v1.WorkerView
-	(*ShareView)(nil),               // 42: weir.v1.ShareView
-	(*ShowWorkerRequest)(nil),       // 43: weir.v1.ShowWorkerRequest
-	(*EvictJobsRequest)(nil),        // 44: weir.v1.EvictJobsRequest
-	(*EvictJobsReply)(nil),          // 45: weir.v1.EvictJobsReply
-	(*UpdateWorkerRequest)(nil),     // 46: weir.v1.UpdateWorkerRequest
-	(*UpdateWorkerReply)(nil),       // 47: weir.v1.UpdateWorkerReply
-	(*SetTimeRequest)(nil),          // 48: weir.v1.SetTimeRequest
-	(*SetTimeReply)(nil),            // 49: weir.v1.SetTimeReply
-	(*GetSettingsRequest)(nil),      // 50: weir.v1.GetSettingsRequest
-	(*ClusterSettings)(nil),         // 51: weir.v1.ClusterSettings
-	(*ChangeSettingsRequest)(nil),   // 52: weir.v1.ChangeSettingsRequest
-	(*ListChangesRequest)(nil),      // 53: weir.v1.ListChangesRequest
-	(*ListChangesReply)(nil),        // 54: weir.v1.ListChangesReply
-	(*Capability)(nil),              // 55: weir.v1.Capability
-	(*PoolConfig)(nil),              // 56: weir.v1.PoolConfig
-	(*Pool)(nil),                    // 57: weir.v1.Pool
-	(JobAccess)(0),                  // 58: weir.v1.JobAccess
-	(*Client)(nil),                  // 59: weir.v1.Client
-	(CapabilityKind)(0),             // 60: weir.v1.CapabilityKind
-	(*Trust)(nil),                   // 61: weir.v1.Trust
-	(*Issuer)(nil),                  // 62: weir.v1.Issuer
-	(*Worker)(nil),                  // 63: weir.v1.Worker
-	(*Change)(nil),                  // 64: weir.v1.Change
+	(*ExpireCapabilityRequest)(nil), // 24: weir.v1.ExpireCapabilityRequest
+	(*ExpireCapabilityReply)(nil),   // 25: weir.v1.ExpireCapabilityReply
+	(*LogInRequest)(nil),            // 26: weir.v1.LogInRequest
+	(*LogInReply)(nil),              // 27: weir.v1.LogInReply
+	(*SetIssuerKeysRequest)(nil),    // 28: weir.v1.SetIssuerKeysRequest
+	(*SetIssuerKeysReply)(nil),      // 29: weir.v1.SetIssuerKeysReply
+	(*ListCapabilitiesRequest)(nil), // 30: weir.v1.ListCapabilitiesRequest
+	(*ListCapabilitiesReply)(nil),   // 31: weir.v1.ListCapabilitiesReply
+	(*RevokeCapabilityRequest)(nil), // 32: weir.v1.RevokeCapabilityRequest
+	(*RevokeCapabilityReply)(nil),   // 33: weir.v1.RevokeCapabilityReply
+	(*ListWorkersRequest)(nil),      // 34: weir.v1.ListWorkersRequest
+	(*ListWorkersReply)(nil),        // 35: weir.v1.ListWorkersReply
+	(*ForgetWorkerRequest)(nil),     // 36: weir.v1.ForgetWorkerRequest
+	(*ForgetWorkerReply)(nil),       // 37: weir.v1.ForgetWorkerReply
+	(*PauseWorkersRequest)(nil),     // 38: weir.v1.PauseWorkersRequest
+	(*PauseWorkersReply)(nil),       // 39: weir.v1.PauseWorkersReply
+	(*ShowPoolRequest)(nil),         // 40: weir.v1.ShowPoolRequest
+	(*PoolView)(nil),                // 41: weir.v1.PoolView
+	(*JobView)(nil),                 // 42: weir.v1.JobView
+	(*WorkerView)(nil),              // 43: weir.v1.WorkerView
+	(*ShareView)(nil),               // 44: weir.v1.ShareView
+	(*ShowWorkerRequest)(nil),       // 45: weir.v1.ShowWorkerRequest
+	(*EvictJobsRequest)(nil),        // 46: weir.v1.EvictJobsRequest
+	(*EvictJobsReply)(nil),          // 47: weir.v1.EvictJobsReply
+	(*UpdateWorkerRequest)(nil),     // 48: weir.v1.UpdateWorkerRequest
+	(*UpdateWorkerReply)(nil),       // 49: weir.v1.UpdateWorkerReply
+	(*SetTimeRequest)(nil),          // 50: weir.v1.SetTimeRequest
+	(*SetTimeReply)(nil),            // 51: weir.v1.SetTimeReply
+	(*GetSettingsRequest)(nil),      // 52: weir.v1.GetSettingsRequest
+	(*ClusterSettings)(nil),         // 53: weir.v1.ClusterSettings
+	(*ChangeSettingsRequest)(nil),   // 54: weir.v1.ChangeSettingsRequest
+	(*ListChangesRequest)(nil),      // 55: weir.v1.ListChangesRequest
+	(*ListChangesReply)(nil),        // 56: weir.v1.ListChangesReply
+	(*Capability)(nil),              // 57: weir.v1.Capability
+	(*PoolConfig)(nil),              // 58: weir.v1.PoolConfig
+	(*Pool)(nil),                    // 59: weir.v1.Pool
+	(JobAccess)(0),                  // 60: weir.v1.JobAccess
+	(*Client)(nil),                  // 61: weir.v1.Client
+	(CapabilityKind)(0),             // 62: weir.v1.CapabilityKind
+	(*Trust)(nil),                   // 63: weir.v1.Trust
+	(*Issuer)(nil),                  // 64: weir.v1.Issuer
+	(*Worker)(nil),                  // 65: weir.v1.Worker
+	(*Change)(nil),                  // 66: weir.v1.Change
 }
 var file_weir_v1_admin_proto_depIdxs = []int32{
-	55, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
-	56, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	57, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
+	57, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
+	58, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	59, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
 	1,  // 3: weir.v1.CreatePoolReply.worker:type_name -> weir.v1.NewCapability
-	56, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	57, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
-	58, // 6: weir.v1.ShareJobsRequest.access:type_name -> weir.v1.JobAccess
-	59, // 7: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
-	60, // 8: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
-	61, // 9: weir.v1.CreateCapabilityRequest.trust:type_name -> weir.v1.Trust
-	55, // 10: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
-	62, // 11: weir.v1.ListCapabilitiesReply.issuers:type_name -> weir.v1.Issuer
-	55, // 12: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
-	63, // 13: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
-	57, // 14: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
-	40, // 15: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
-	41, // 16: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
-	42, // 17: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
-	63, // 18: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
-	40, // 19: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
-	40, // 20: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
-	40, // 21: weir.v1.WorkerView.awaiting_artifacts:type_name -> weir.v1.JobView
-	64, // 22: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
-	0,  // 23: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
-	2,  // 24: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
-	4,  // 25: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
-	5,  // 26: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
-	7,  // 27: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
-	9,  // 28: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
-	38, // 29: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
-	10, // 30: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
-	18, // 31: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
-	19, // 32: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
-	17, // 33: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
-	11, // 34: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
-	12, // 35: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
-	16, // 36: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
-	13, // 37: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
-	14, // 38: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
-	21, // 39: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
-	23, // 40: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
-	28, // 41: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
-	30, // 42: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
-	24, // 43: weir.v1.AdminService.LogIn:input_type -> weir.v1.LogInRequest
-	26, // 44: weir.v1.AdminService.SetIssuerKeys:input_type -> weir.v1.SetIssuerKeysRequest
-	32, // 45: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
-	43, // 46: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
-	34, // 47: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
-	36, // 48: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
-	44, // 49: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
-	46, // 50: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
-	48, // 51: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
-	50, // 52: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
-	52, // 53: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
-	53, // 54: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
-	1,  // 55: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
-	3,  // 56: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
-	57, // 57: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
-	6,  // 58: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
-	8,  // 59: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
-	57, // 60: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
-	39, // 61: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
-	57, // 62: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
-	1,  // 63: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
-	20, // 64: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
-	59, // 65: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
-	59, // 66: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
-	59, // 67: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
-	59, // 68: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
-	59, // 69: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
-	15, // 70: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
-	22, // 71: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
-	1,  // 72: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
-	29, // 73: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
-	31, // 74: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
-	25, // 75: weir.v1.AdminService.LogIn:output_type -> weir.v1.LogInReply
-	27, // 76: weir.v1.AdminService.SetIssuerKeys:output_type -> weir.v1.SetIssuerKeysReply
-	33, // 77: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
-	41, // 78: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
-	35, // 79: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
-	37, // 80: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
-	45, // 81: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
-	47, // 82: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
-	49, // 83: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
-	51, // 84: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
-	51, // 85: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
-	54, // 86: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
-	55, // [55:87] is the sub-list for method output_type
-	23, // [23:55] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	58, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	59, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
+	60, // 6: weir.v1.ShareJobsRequest.access:type_name -> weir.v1.JobAccess
+	61, // 7: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
+	62, // 8: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
+	63, // 9: weir.v1.CreateCapabilityRequest.trust:type_name -> weir.v1.Trust
+	57, // 10: weir.v1.ExpireCapabilityReply.capability:type_name -> weir.v1.Capability
+	57, // 11: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
+	64, // 12: weir.v1.ListCapabilitiesReply.issuers:type_name -> weir.v1.Issuer
+	57, // 13: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
+	65, // 14: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
+	59, // 15: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
+	42, // 16: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
+	43, // 17: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
+	44, // 18: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
+	65, // 19: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
+	42, // 20: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
+	42, // 21: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
+	42, // 22: weir.v1.WorkerView.awaiting_artifacts:type_name -> weir.v1.JobView
+	66, // 23: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
+	0,  // 24: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
+	2,  // 25: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
+	4,  // 26: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
+	5,  // 27: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
+	7,  // 28: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
+	9,  // 29: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
+	40, // 30: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
+	10, // 31: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
+	18, // 32: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
+	19, // 33: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
+	17, // 34: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
+	11, // 35: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
+	12, // 36: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
+	16, // 37: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
+	13, // 38: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
+	14, // 39: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
+	21, // 40: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
+	23, // 41: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
+	30, // 42: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
+	32, // 43: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
+	24, // 44: weir.v1.AdminService.ExpireCapability:input_type -> weir.v1.ExpireCapabilityRequest
+	26, // 45: weir.v1.AdminService.LogIn:input_type -> weir.v1.LogInRequest
+	28, // 46: weir.v1.AdminService.SetIssuerKeys:input_type -> weir.v1.SetIssuerKeysRequest
+	34, // 47: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
+	45, // 48: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
+	36, // 49: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
+	38, // 50: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
+	46, // 51: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
+	48, // 52: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
+	50, // 53: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
+	52, // 54: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
+	54, // 55: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
+	55, // 56: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
+	1,  // 57: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
+	3,  // 58: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
+	59, // 59: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
+	6,  // 60: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
+	8,  // 61: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
+	59, // 62: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
+	41, // 63: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
+	59, // 64: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
+	1,  // 65: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
+	20, // 66: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
+	61, // 67: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
+	61, // 68: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
+	61, // 69: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
+	61, // 70: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
+	61, // 71: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
+	15, // 72: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
+	22, // 73: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
+	1,  // 74: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
+	31, // 75: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
+	33, // 76: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
+	25, // 77: weir.v1.AdminService.ExpireCapability:output_type -> weir.v1.ExpireCapabilityReply
+	27, // 78: weir.v1.AdminService.LogIn:output_type -> weir.v1.LogInReply
+	29, // 79: weir.v1.AdminService.SetIssuerKeys:output_type -> weir.v1.SetIssuerKeysReply
+	35, // 80: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
+	43, // 81: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
+	37, // 82: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
+	39, // 83: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
+	47, // 84: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
+	49, // 85: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
+	51, // 86: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
+	53, // 87: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
+	53, // 88: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
+	56, // 89: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
+	57, // [57:90] is the sub-list for method output_type
+	24, // [24:57] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_admin_proto_init() }
@@ -3629,14 +3767,14 @@ func file_weir_v1_admin_proto_init() {
 	file_weir_v1_job_proto_init()
 	file_weir_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
 	file_weir_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_admin_proto_rawDesc), len(file_weir_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

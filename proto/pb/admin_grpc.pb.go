@@ -41,6 +41,7 @@ const (
 	AdminService_CreateCapability_FullMethodName = "/weir.v1.AdminService/CreateCapability"
 	AdminService_ListCapabilities_FullMethodName = "/weir.v1.AdminService/ListCapabilities"
 	AdminService_RevokeCapability_FullMethodName = "/weir.v1.AdminService/RevokeCapability"
+	AdminService_ExpireCapability_FullMethodName = "/weir.v1.AdminService/ExpireCapability"
 	AdminService_LogIn_FullMethodName            = "/weir.v1.AdminService/LogIn"
 	AdminService_SetIssuerKeys_FullMethodName    = "/weir.v1.AdminService/SetIssuerKeys"
 	AdminService_ListWorkers_FullMethodName      = "/weir.v1.AdminService/ListWorkers"
@@ -88,6 +89,8 @@ type AdminServiceClient interface {
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	ListCapabilities(ctx context.Context, in *ListCapabilitiesRequest, opts ...grpc.CallOption) (*ListCapabilitiesReply, error)
 	RevokeCapability(ctx context.Context, in *RevokeCapabilityRequest, opts ...grpc.CallOption) (*RevokeCapabilityReply, error)
+	// ExpireCapability changes when a capability expires, even after it has.
+	ExpireCapability(ctx context.Context, in *ExpireCapabilityRequest, opts ...grpc.CallOption) (*ExpireCapabilityReply, error)
 	// LogIn lets a token that the caller made use the capability that trusts an identity token. It is the
 	// only call that needs no credentials.
 	LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*LogInReply, error)
@@ -322,6 +325,16 @@ func (c *adminServiceClient) RevokeCapability(ctx context.Context, in *RevokeCap
 	return out, nil
 }
 
+func (c *adminServiceClient) ExpireCapability(ctx context.Context, in *ExpireCapabilityRequest, opts ...grpc.CallOption) (*ExpireCapabilityReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExpireCapabilityReply)
+	err := c.cc.Invoke(ctx, AdminService_ExpireCapability_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*LogInReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LogInReply)
@@ -475,6 +488,8 @@ type AdminServiceServer interface {
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
 	ListCapabilities(context.Context, *ListCapabilitiesRequest) (*ListCapabilitiesReply, error)
 	RevokeCapability(context.Context, *RevokeCapabilityRequest) (*RevokeCapabilityReply, error)
+	// ExpireCapability changes when a capability expires, even after it has.
+	ExpireCapability(context.Context, *ExpireCapabilityRequest) (*ExpireCapabilityReply, error)
 	// LogIn lets a token that the caller made use the capability that trusts an identity token. It is the
 	// only call that needs no credentials.
 	LogIn(context.Context, *LogInRequest) (*LogInReply, error)
@@ -568,6 +583,9 @@ func (UnimplementedAdminServiceServer) ListCapabilities(context.Context, *ListCa
 }
 func (UnimplementedAdminServiceServer) RevokeCapability(context.Context, *RevokeCapabilityRequest) (*RevokeCapabilityReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeCapability not implemented")
+}
+func (UnimplementedAdminServiceServer) ExpireCapability(context.Context, *ExpireCapabilityRequest) (*ExpireCapabilityReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExpireCapability not implemented")
 }
 func (UnimplementedAdminServiceServer) LogIn(context.Context, *LogInRequest) (*LogInReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method LogIn not implemented")
@@ -986,6 +1004,24 @@ func _AdminService_RevokeCapability_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ExpireCapability_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExpireCapabilityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ExpireCapability(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ExpireCapability_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ExpireCapability(ctx, req.(*ExpireCapabilityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_LogIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LogInRequest)
 	if err := dec(in); err != nil {
@@ -1288,6 +1324,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeCapability",
 			Handler:    _AdminService_RevokeCapability_Handler,
+		},
+		{
+			MethodName: "ExpireCapability",
+			Handler:    _AdminService_ExpireCapability_Handler,
 		},
 		{
 			MethodName: "LogIn",

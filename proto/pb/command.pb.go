@@ -137,6 +137,8 @@ type Command struct {
 	//	*Command_EndArtifactWait
 	//	*Command_AddLogin
 	//	*Command_SetIssuer
+	//	*Command_SetExpiry
+	//	*Command_NoteUsed
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -648,6 +650,24 @@ func (x *Command) GetSetIssuer() *SetIssuer {
 	return nil
 }
 
+func (x *Command) GetSetExpiry() *SetExpiry {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetExpiry); ok {
+			return x.SetExpiry
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteUsed() *NoteUsed {
+	if x != nil {
+		if x, ok := x.Op.(*Command_NoteUsed); ok {
+			return x.NoteUsed
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -848,6 +868,14 @@ type Command_SetIssuer struct {
 	SetIssuer *SetIssuer `protobuf:"bytes,58,opt,name=set_issuer,json=setIssuer,proto3,oneof"` // from level 23
 }
 
+type Command_SetExpiry struct {
+	SetExpiry *SetExpiry `protobuf:"bytes,59,opt,name=set_expiry,json=setExpiry,proto3,oneof"` // from level 23
+}
+
+type Command_NoteUsed struct {
+	NoteUsed *NoteUsed `protobuf:"bytes,60,opt,name=note_used,json=noteUsed,proto3,oneof"` // from level 23
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -945,6 +973,10 @@ func (*Command_EndArtifactWait) isCommand_Op() {}
 func (*Command_AddLogin) isCommand_Op() {}
 
 func (*Command_SetIssuer) isCommand_Op() {}
+
+func (*Command_SetExpiry) isCommand_Op() {}
+
+func (*Command_NoteUsed) isCommand_Op() {}
 
 // AddLogin lets a token use a rule for a while. The leader has verified the identity token. The same token
 // logs in again to get more time.
@@ -1069,6 +1101,104 @@ func (x *SetIssuer) GetIsRefresh() bool {
 	return false
 }
 
+// SetExpiry changes when a capability expires.
+type SetExpiry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ValidForMs    int64                  `protobuf:"varint,2,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // from now; 0: never
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetExpiry) Reset() {
+	*x = SetExpiry{}
+	mi := &file_weir_v1_command_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetExpiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetExpiry) ProtoMessage() {}
+
+func (x *SetExpiry) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetExpiry.ProtoReflect.Descriptor instead.
+func (*SetExpiry) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SetExpiry) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SetExpiry) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+// NoteUsed records that capabilities are in use. The first one also records since when uses are known.
+type NoteUsed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteUsed) Reset() {
+	*x = NoteUsed{}
+	mi := &file_weir_v1_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteUsed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteUsed) ProtoMessage() {}
+
+func (x *NoteUsed) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteUsed.ProtoReflect.Descriptor instead.
+func (*NoteUsed) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NoteUsed) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    string                 `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // the caller's capability id, or "node:NAME"
@@ -1079,7 +1209,7 @@ type Actor struct {
 
 func (x *Actor) Reset() {
 	*x = Actor{}
-	mi := &file_weir_v1_command_proto_msgTypes[3]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1221,7 @@ func (x *Actor) String() string {
 func (*Actor) ProtoMessage() {}
 
 func (x *Actor) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[3]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1234,7 @@ func (x *Actor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Actor.ProtoReflect.Descriptor instead.
 func (*Actor) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Actor) GetCapability() string {
@@ -1133,7 +1263,7 @@ type RequestKey struct {
 
 func (x *RequestKey) Reset() {
 	*x = RequestKey{}
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1275,7 @@ func (x *RequestKey) String() string {
 func (*RequestKey) ProtoMessage() {}
 
 func (x *RequestKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1288,7 @@ func (x *RequestKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestKey.ProtoReflect.Descriptor instead.
 func (*RequestKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RequestKey) GetId() string {
@@ -1217,7 +1347,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1359,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1372,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SubmitJob) GetClient() string {
@@ -1447,7 +1577,7 @@ type SharedUse struct {
 
 func (x *SharedUse) Reset() {
 	*x = SharedUse{}
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1589,7 @@ func (x *SharedUse) String() string {
 func (*SharedUse) ProtoMessage() {}
 
 func (x *SharedUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1602,7 @@ func (x *SharedUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedUse.ProtoReflect.Descriptor instead.
 func (*SharedUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SharedUse) GetInputsOf() []string {
@@ -1509,7 +1639,7 @@ type GrantLease struct {
 
 func (x *GrantLease) Reset() {
 	*x = GrantLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1651,7 @@ func (x *GrantLease) String() string {
 func (*GrantLease) ProtoMessage() {}
 
 func (x *GrantLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1664,7 @@ func (x *GrantLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLease.ProtoReflect.Descriptor instead.
 func (*GrantLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GrantLease) GetJob() uint64 {
@@ -1584,7 +1714,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1596,7 +1726,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1609,7 +1739,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Holder) GetPool() string {
@@ -1647,7 +1777,7 @@ type FinishAttempt struct {
 
 func (x *FinishAttempt) Reset() {
 	*x = FinishAttempt{}
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1789,7 @@ func (x *FinishAttempt) String() string {
 func (*FinishAttempt) ProtoMessage() {}
 
 func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1802,7 @@ func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAttempt.ProtoReflect.Descriptor instead.
 func (*FinishAttempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FinishAttempt) GetLease() uint64 {
@@ -1717,7 +1847,7 @@ type FinishFacts struct {
 
 func (x *FinishFacts) Reset() {
 	*x = FinishFacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1859,7 @@ func (x *FinishFacts) String() string {
 func (*FinishFacts) ProtoMessage() {}
 
 func (x *FinishFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1872,7 @@ func (x *FinishFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishFacts.ProtoReflect.Descriptor instead.
 func (*FinishFacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FinishFacts) GetIsRepeatable() bool {
@@ -1790,7 +1920,7 @@ type EndArtifactWait struct {
 
 func (x *EndArtifactWait) Reset() {
 	*x = EndArtifactWait{}
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1932,7 @@ func (x *EndArtifactWait) String() string {
 func (*EndArtifactWait) ProtoMessage() {}
 
 func (x *EndArtifactWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1945,7 @@ func (x *EndArtifactWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndArtifactWait.ProtoReflect.Descriptor instead.
 func (*EndArtifactWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EndArtifactWait) GetLease() uint64 {
@@ -1840,7 +1970,7 @@ type SealLog struct {
 
 func (x *SealLog) Reset() {
 	*x = SealLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +1982,7 @@ func (x *SealLog) String() string {
 func (*SealLog) ProtoMessage() {}
 
 func (x *SealLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +1995,7 @@ func (x *SealLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealLog.ProtoReflect.Descriptor instead.
 func (*SealLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SealLog) GetLease() uint64 {
@@ -1928,7 +2058,7 @@ type MoveLog struct {
 
 func (x *MoveLog) Reset() {
 	*x = MoveLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2070,7 @@ func (x *MoveLog) String() string {
 func (*MoveLog) ProtoMessage() {}
 
 func (x *MoveLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2083,7 @@ func (x *MoveLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLog.ProtoReflect.Descriptor instead.
 func (*MoveLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MoveLog) GetJob() uint64 {
@@ -1987,7 +2117,7 @@ type ExpireLog struct {
 
 func (x *ExpireLog) Reset() {
 	*x = ExpireLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2129,7 @@ func (x *ExpireLog) String() string {
 func (*ExpireLog) ProtoMessage() {}
 
 func (x *ExpireLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2142,7 @@ func (x *ExpireLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLog.ProtoReflect.Descriptor instead.
 func (*ExpireLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExpireLog) GetJob() uint64 {
@@ -2042,7 +2172,7 @@ type ExpireLease struct {
 
 func (x *ExpireLease) Reset() {
 	*x = ExpireLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2184,7 @@ func (x *ExpireLease) String() string {
 func (*ExpireLease) ProtoMessage() {}
 
 func (x *ExpireLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2197,7 @@ func (x *ExpireLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLease.ProtoReflect.Descriptor instead.
 func (*ExpireLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExpireLease) GetLease() uint64 {
@@ -2108,7 +2238,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2250,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2263,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CancelJob) GetJob() uint64 {
@@ -2160,7 +2290,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2302,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2315,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Trim) GetJobs() []uint64 {
@@ -2204,7 +2334,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2346,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2359,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 type RegisterWorker struct {
@@ -2250,7 +2380,7 @@ type RegisterWorker struct {
 
 func (x *RegisterWorker) Reset() {
 	*x = RegisterWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2392,7 @@ func (x *RegisterWorker) String() string {
 func (*RegisterWorker) ProtoMessage() {}
 
 func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2405,7 @@ func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterWorker.ProtoReflect.Descriptor instead.
 func (*RegisterWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RegisterWorker) GetPool() string {
@@ -2358,7 +2488,7 @@ type ForgetWorker struct {
 
 func (x *ForgetWorker) Reset() {
 	*x = ForgetWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2500,7 @@ func (x *ForgetWorker) String() string {
 func (*ForgetWorker) ProtoMessage() {}
 
 func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2513,7 @@ func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorker.ProtoReflect.Descriptor instead.
 func (*ForgetWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ForgetWorker) GetPool() string {
@@ -2415,7 +2545,7 @@ type PauseWorkers struct {
 
 func (x *PauseWorkers) Reset() {
 	*x = PauseWorkers{}
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2557,7 @@ func (x *PauseWorkers) String() string {
 func (*PauseWorkers) ProtoMessage() {}
 
 func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2570,7 @@ func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkers.ProtoReflect.Descriptor instead.
 func (*PauseWorkers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PauseWorkers) GetPool() string {
@@ -2490,7 +2620,7 @@ type PausePool struct {
 
 func (x *PausePool) Reset() {
 	*x = PausePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2632,7 @@ func (x *PausePool) String() string {
 func (*PausePool) ProtoMessage() {}
 
 func (x *PausePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2645,7 @@ func (x *PausePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausePool.ProtoReflect.Descriptor instead.
 func (*PausePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PausePool) GetName() string {
@@ -2553,7 +2683,7 @@ type RecordChange struct {
 
 func (x *RecordChange) Reset() {
 	*x = RecordChange{}
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2695,7 @@ func (x *RecordChange) String() string {
 func (*RecordChange) ProtoMessage() {}
 
 func (x *RecordChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2708,7 @@ func (x *RecordChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChange.ProtoReflect.Descriptor instead.
 func (*RecordChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordChange) GetAction() string {
@@ -2619,7 +2749,7 @@ type Tell struct {
 
 func (x *Tell) Reset() {
 	*x = Tell{}
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2761,7 @@ func (x *Tell) String() string {
 func (*Tell) ProtoMessage() {}
 
 func (x *Tell) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2774,7 @@ func (x *Tell) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tell.ProtoReflect.Descriptor instead.
 func (*Tell) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Tell) GetHappenings() []*Happening {
@@ -2666,7 +2796,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2808,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2821,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Happening) GetKind() HappeningKind {
@@ -2732,7 +2862,7 @@ type CreatePool struct {
 
 func (x *CreatePool) Reset() {
 	*x = CreatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2874,7 @@ func (x *CreatePool) String() string {
 func (*CreatePool) ProtoMessage() {}
 
 func (x *CreatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2887,7 @@ func (x *CreatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePool.ProtoReflect.Descriptor instead.
 func (*CreatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreatePool) GetName() string {
@@ -2787,7 +2917,7 @@ type UpdatePool struct {
 
 func (x *UpdatePool) Reset() {
 	*x = UpdatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2929,7 @@ func (x *UpdatePool) String() string {
 func (*UpdatePool) ProtoMessage() {}
 
 func (x *UpdatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2942,7 @@ func (x *UpdatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePool.ProtoReflect.Descriptor instead.
 func (*UpdatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdatePool) GetName() string {
@@ -2845,7 +2975,7 @@ type DeletePool struct {
 
 func (x *DeletePool) Reset() {
 	*x = DeletePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +2987,7 @@ func (x *DeletePool) String() string {
 func (*DeletePool) ProtoMessage() {}
 
 func (x *DeletePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +3000,7 @@ func (x *DeletePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePool.ProtoReflect.Descriptor instead.
 func (*DeletePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeletePool) GetName() string {
@@ -2890,7 +3020,7 @@ type AddClient struct {
 
 func (x *AddClient) Reset() {
 	*x = AddClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3032,7 @@ func (x *AddClient) String() string {
 func (*AddClient) ProtoMessage() {}
 
 func (x *AddClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3045,7 @@ func (x *AddClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClient.ProtoReflect.Descriptor instead.
 func (*AddClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddClient) GetName() string {
@@ -2941,7 +3071,7 @@ type RemoveClient struct {
 
 func (x *RemoveClient) Reset() {
 	*x = RemoveClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3083,7 @@ func (x *RemoveClient) String() string {
 func (*RemoveClient) ProtoMessage() {}
 
 func (x *RemoveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3096,7 @@ func (x *RemoveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClient.ProtoReflect.Descriptor instead.
 func (*RemoveClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveClient) GetName() string {
@@ -2986,7 +3116,7 @@ type SetClientRate struct {
 
 func (x *SetClientRate) Reset() {
 	*x = SetClientRate{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3128,7 @@ func (x *SetClientRate) String() string {
 func (*SetClientRate) ProtoMessage() {}
 
 func (x *SetClientRate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3141,7 @@ func (x *SetClientRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRate.ProtoReflect.Descriptor instead.
 func (*SetClientRate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetClientRate) GetName() string {
@@ -3038,7 +3168,7 @@ type SetClientLimit struct {
 
 func (x *SetClientLimit) Reset() {
 	*x = SetClientLimit{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3180,7 @@ func (x *SetClientLimit) String() string {
 func (*SetClientLimit) ProtoMessage() {}
 
 func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3193,7 @@ func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientLimit.ProtoReflect.Descriptor instead.
 func (*SetClientLimit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetClientLimit) GetName() string {
@@ -3096,7 +3226,7 @@ type SetAllowance struct {
 
 func (x *SetAllowance) Reset() {
 	*x = SetAllowance{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3108,7 +3238,7 @@ func (x *SetAllowance) String() string {
 func (*SetAllowance) ProtoMessage() {}
 
 func (x *SetAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3121,7 +3251,7 @@ func (x *SetAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAllowance.ProtoReflect.Descriptor instead.
 func (*SetAllowance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetAllowance) GetClient() string {
@@ -3178,7 +3308,7 @@ type SetCacheGroup struct {
 
 func (x *SetCacheGroup) Reset() {
 	*x = SetCacheGroup{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3320,7 @@ func (x *SetCacheGroup) String() string {
 func (*SetCacheGroup) ProtoMessage() {}
 
 func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3333,7 @@ func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
 func (*SetCacheGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetCacheGroup) GetClient() string {
@@ -3230,7 +3360,7 @@ type SetWebUrl struct {
 
 func (x *SetWebUrl) Reset() {
 	*x = SetWebUrl{}
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3372,7 @@ func (x *SetWebUrl) String() string {
 func (*SetWebUrl) ProtoMessage() {}
 
 func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3385,7 @@ func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
 func (*SetWebUrl) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetWebUrl) GetUrl() string {
@@ -3275,7 +3405,7 @@ type SetTime struct {
 
 func (x *SetTime) Reset() {
 	*x = SetTime{}
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3417,7 @@ func (x *SetTime) String() string {
 func (*SetTime) ProtoMessage() {}
 
 func (x *SetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3430,7 @@ func (x *SetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
 func (*SetTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetTime) GetToMs() int64 {
@@ -3323,7 +3453,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3335,7 +3465,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3348,7 +3478,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -3384,7 +3514,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3396,7 +3526,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3409,7 +3539,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -3423,16 +3553,17 @@ type CreateCapability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // id and times are ignored
 	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
-	FirstAdmin    bool                   `protobuf:"varint,3,opt,name=first_admin,json=firstAdmin,proto3" json:"first_admin,omitempty"` // refuse if the cluster has had an admin capability
-	Issuer        *Issuer                `protobuf:"bytes,4,opt,name=issuer,proto3" json:"issuer,omitempty"`                            // for a rule: the keys of its issuer, which a new issuer needs; from level 23
-	Audience      string                 `protobuf:"bytes,5,opt,name=audience,proto3" json:"audience,omitempty"`                        // for a rule: the cluster's audience, if it has none yet; from level 23
+	FirstAdmin    bool                   `protobuf:"varint,3,opt,name=first_admin,json=firstAdmin,proto3" json:"first_admin,omitempty"`   // refuse if the cluster has had an admin capability
+	Issuer        *Issuer                `protobuf:"bytes,4,opt,name=issuer,proto3" json:"issuer,omitempty"`                              // for a rule: the keys of its issuer, which a new issuer needs; from level 23
+	Audience      string                 `protobuf:"bytes,5,opt,name=audience,proto3" json:"audience,omitempty"`                          // for a rule: the cluster's audience, if it has none yet; from level 23
+	ValidForMs    int64                  `protobuf:"varint,6,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // 0: it never expires; from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3575,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3588,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -3495,6 +3626,13 @@ func (x *CreateCapability) GetAudience() string {
 	return ""
 }
 
+func (x *CreateCapability) GetValidForMs() int64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
 type RevokeCapability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3504,7 +3642,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3654,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3667,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -3548,7 +3686,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3698,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3711,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3595,7 +3733,7 @@ type BumpEpoch struct {
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3745,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3758,7 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BumpEpoch) GetAbove() uint64 {
@@ -3651,7 +3789,7 @@ type StageSnapshot struct {
 
 func (x *StageSnapshot) Reset() {
 	*x = StageSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3801,7 @@ func (x *StageSnapshot) String() string {
 func (*StageSnapshot) ProtoMessage() {}
 
 func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3814,7 @@ func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
 func (*StageSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StageSnapshot) GetUpload() uint64 {
@@ -3724,7 +3862,7 @@ type RestoreSnapshot struct {
 
 func (x *RestoreSnapshot) Reset() {
 	*x = RestoreSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3874,7 @@ func (x *RestoreSnapshot) String() string {
 func (*RestoreSnapshot) ProtoMessage() {}
 
 func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3887,7 @@ func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RestoreSnapshot) GetUpload() uint64 {
@@ -3805,7 +3943,7 @@ type NoteBegun struct {
 
 func (x *NoteBegun) Reset() {
 	*x = NoteBegun{}
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +3955,7 @@ func (x *NoteBegun) String() string {
 func (*NoteBegun) ProtoMessage() {}
 
 func (x *NoteBegun) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +3968,7 @@ func (x *NoteBegun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
 func (*NoteBegun) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NoteBegun) GetLeases() []uint64 {
@@ -3853,7 +3991,7 @@ type BeginBundle struct {
 
 func (x *BeginBundle) Reset() {
 	*x = BeginBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4003,7 @@ func (x *BeginBundle) String() string {
 func (*BeginBundle) ProtoMessage() {}
 
 func (x *BeginBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4016,7 @@ func (x *BeginBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
 func (*BeginBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BeginBundle) GetBundle() *Bundle {
@@ -3913,7 +4051,7 @@ type CommitBundle struct {
 
 func (x *CommitBundle) Reset() {
 	*x = CommitBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4063,7 @@ func (x *CommitBundle) String() string {
 func (*CommitBundle) ProtoMessage() {}
 
 func (x *CommitBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4076,7 @@ func (x *CommitBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
 func (*CommitBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CommitBundle) GetId() string {
@@ -3966,7 +4104,7 @@ type UseBundle struct {
 
 func (x *UseBundle) Reset() {
 	*x = UseBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4116,7 @@ func (x *UseBundle) String() string {
 func (*UseBundle) ProtoMessage() {}
 
 func (x *UseBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4129,7 @@ func (x *UseBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
 func (*UseBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UseBundle) GetId() string {
@@ -4021,7 +4159,7 @@ type ClearCaches struct {
 
 func (x *ClearCaches) Reset() {
 	*x = ClearCaches{}
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4171,7 @@ func (x *ClearCaches) String() string {
 func (*ClearCaches) ProtoMessage() {}
 
 func (x *ClearCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4184,7 @@ func (x *ClearCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
 func (*ClearCaches) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ClearCaches) GetPool() string {
@@ -4080,7 +4218,7 @@ type DeleteArtifacts struct {
 
 func (x *DeleteArtifacts) Reset() {
 	*x = DeleteArtifacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[50]
+	mi := &file_weir_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4092,7 +4230,7 @@ func (x *DeleteArtifacts) String() string {
 func (*DeleteArtifacts) ProtoMessage() {}
 
 func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[50]
+	mi := &file_weir_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4105,7 +4243,7 @@ func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArtifacts.ProtoReflect.Descriptor instead.
 func (*DeleteArtifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeleteArtifacts) GetJob() uint64 {
@@ -4126,7 +4264,7 @@ type SetCacheReader struct {
 
 func (x *SetCacheReader) Reset() {
 	*x = SetCacheReader{}
-	mi := &file_weir_v1_command_proto_msgTypes[51]
+	mi := &file_weir_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4276,7 @@ func (x *SetCacheReader) String() string {
 func (*SetCacheReader) ProtoMessage() {}
 
 func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[51]
+	mi := &file_weir_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4289,7 @@ func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
 func (*SetCacheReader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetCacheReader) GetClient() string {
@@ -4180,7 +4318,7 @@ type ShareJobs struct {
 
 func (x *ShareJobs) Reset() {
 	*x = ShareJobs{}
-	mi := &file_weir_v1_command_proto_msgTypes[52]
+	mi := &file_weir_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4330,7 @@ func (x *ShareJobs) String() string {
 func (*ShareJobs) ProtoMessage() {}
 
 func (x *ShareJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[52]
+	mi := &file_weir_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4343,7 @@ func (x *ShareJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareJobs.ProtoReflect.Descriptor instead.
 func (*ShareJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ShareJobs) GetClient() string {
@@ -4233,7 +4371,7 @@ var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xb8\x17\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x9f\x18\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -4306,7 +4444,10 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x11end_artifact_wait\x188 \x01(\v2\x18.weir.v1.EndArtifactWaitH\x00R\x0fendArtifactWait\x120\n" +
 	"\tadd_login\x189 \x01(\v2\x11.weir.v1.AddLoginH\x00R\baddLogin\x123\n" +
 	"\n" +
-	"set_issuer\x18: \x01(\v2\x12.weir.v1.SetIssuerH\x00R\tsetIssuerB\x04\n" +
+	"set_issuer\x18: \x01(\v2\x12.weir.v1.SetIssuerH\x00R\tsetIssuer\x123\n" +
+	"\n" +
+	"set_expiry\x18; \x01(\v2\x12.weir.v1.SetExpiryH\x00R\tsetExpiry\x120\n" +
+	"\tnote_used\x18< \x01(\v2\x11.weir.v1.NoteUsedH\x00R\bnoteUsedB\x04\n" +
 	"\x02op\"\x81\x01\n" +
 	"\bAddLogin\x12!\n" +
 	"\ftoken_sha256\x18\x01 \x01(\fR\vtokenSha256\x12\x1e\n" +
@@ -4319,7 +4460,13 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\tSetIssuer\x12'\n" +
 	"\x06issuer\x18\x01 \x01(\v2\x0f.weir.v1.IssuerR\x06issuer\x12\x1d\n" +
 	"\n" +
-	"is_refresh\x18\x02 \x01(\bR\tisRefresh\";\n" +
+	"is_refresh\x18\x02 \x01(\bR\tisRefresh\"=\n" +
+	"\tSetExpiry\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\fvalid_for_ms\x18\x02 \x01(\x03R\n" +
+	"validForMs\"\x1c\n" +
+	"\bNoteUsed\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\tR\n" +
@@ -4515,7 +4662,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x05hints\x18\x03 \x03(\v2\x13.weir.v1.PrunedHintR\x05hints\"\"\n" +
 	"\n" +
 	"FreePermit\x12\x14\n" +
-	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xd0\x01\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xf2\x01\n" +
 	"\x10CreateCapability\x123\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
@@ -4524,7 +4671,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\vfirst_admin\x18\x03 \x01(\bR\n" +
 	"firstAdmin\x12'\n" +
 	"\x06issuer\x18\x04 \x01(\v2\x0f.weir.v1.IssuerR\x06issuer\x12\x1a\n" +
-	"\baudience\x18\x05 \x01(\tR\baudience\"\"\n" +
+	"\baudience\x18\x05 \x01(\tR\baudience\x12 \n" +
+	"\fvalid_for_ms\x18\x06 \x01(\x03R\n" +
+	"validForMs\"\"\n" +
 	"\x10RevokeCapability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"'\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
@@ -4588,163 +4737,167 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
 	(*AddLogin)(nil),         // 2: weir.v1.AddLogin
 	(*SetIssuer)(nil),        // 3: weir.v1.SetIssuer
-	(*Actor)(nil),            // 4: weir.v1.Actor
-	(*RequestKey)(nil),       // 5: weir.v1.RequestKey
-	(*SubmitJob)(nil),        // 6: weir.v1.SubmitJob
-	(*SharedUse)(nil),        // 7: weir.v1.SharedUse
-	(*GrantLease)(nil),       // 8: weir.v1.GrantLease
-	(*Holder)(nil),           // 9: weir.v1.Holder
-	(*FinishAttempt)(nil),    // 10: weir.v1.FinishAttempt
-	(*FinishFacts)(nil),      // 11: weir.v1.FinishFacts
-	(*EndArtifactWait)(nil),  // 12: weir.v1.EndArtifactWait
-	(*SealLog)(nil),          // 13: weir.v1.SealLog
-	(*MoveLog)(nil),          // 14: weir.v1.MoveLog
-	(*ExpireLog)(nil),        // 15: weir.v1.ExpireLog
-	(*ExpireLease)(nil),      // 16: weir.v1.ExpireLease
-	(*CancelJob)(nil),        // 17: weir.v1.CancelJob
-	(*Trim)(nil),             // 18: weir.v1.Trim
-	(*Tick)(nil),             // 19: weir.v1.Tick
-	(*RegisterWorker)(nil),   // 20: weir.v1.RegisterWorker
-	(*ForgetWorker)(nil),     // 21: weir.v1.ForgetWorker
-	(*PauseWorkers)(nil),     // 22: weir.v1.PauseWorkers
-	(*PausePool)(nil),        // 23: weir.v1.PausePool
-	(*RecordChange)(nil),     // 24: weir.v1.RecordChange
-	(*Tell)(nil),             // 25: weir.v1.Tell
-	(*Happening)(nil),        // 26: weir.v1.Happening
-	(*CreatePool)(nil),       // 27: weir.v1.CreatePool
-	(*UpdatePool)(nil),       // 28: weir.v1.UpdatePool
-	(*DeletePool)(nil),       // 29: weir.v1.DeletePool
-	(*AddClient)(nil),        // 30: weir.v1.AddClient
-	(*RemoveClient)(nil),     // 31: weir.v1.RemoveClient
-	(*SetClientRate)(nil),    // 32: weir.v1.SetClientRate
-	(*SetClientLimit)(nil),   // 33: weir.v1.SetClientLimit
-	(*SetAllowance)(nil),     // 34: weir.v1.SetAllowance
-	(*SetCacheGroup)(nil),    // 35: weir.v1.SetCacheGroup
-	(*SetWebUrl)(nil),        // 36: weir.v1.SetWebUrl
-	(*SetTime)(nil),          // 37: weir.v1.SetTime
-	(*ForgetHints)(nil),      // 38: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 39: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 40: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 41: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 42: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 43: weir.v1.BumpEpoch
-	(*StageSnapshot)(nil),    // 44: weir.v1.StageSnapshot
-	(*RestoreSnapshot)(nil),  // 45: weir.v1.RestoreSnapshot
-	(*NoteBegun)(nil),        // 46: weir.v1.NoteBegun
-	(*BeginBundle)(nil),      // 47: weir.v1.BeginBundle
-	(*CommitBundle)(nil),     // 48: weir.v1.CommitBundle
-	(*UseBundle)(nil),        // 49: weir.v1.UseBundle
-	(*ClearCaches)(nil),      // 50: weir.v1.ClearCaches
-	(*DeleteArtifacts)(nil),  // 51: weir.v1.DeleteArtifacts
-	(*SetCacheReader)(nil),   // 52: weir.v1.SetCacheReader
-	(*ShareJobs)(nil),        // 53: weir.v1.ShareJobs
-	(*Backup)(nil),           // 54: weir.v1.Backup
-	(*Autopilot)(nil),        // 55: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 56: weir.v1.FilesBudget
-	(*Issuer)(nil),           // 57: weir.v1.Issuer
-	(*Label)(nil),            // 58: weir.v1.Label
-	(*Concurrency)(nil),      // 59: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 60: weir.v1.JobAbout
-	(*Reservation)(nil),      // 61: weir.v1.Reservation
-	(*Outcome)(nil),          // 62: weir.v1.Outcome
-	(LogLoss)(0),             // 63: weir.v1.LogLoss
-	(OutcomeKind)(0),         // 64: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 65: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 66: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 67: weir.v1.PrunedHint
-	(*Capability)(nil),       // 68: weir.v1.Capability
-	(*Bundle)(nil),           // 69: weir.v1.Bundle
-	(JobAccess)(0),           // 70: weir.v1.JobAccess
+	(*SetExpiry)(nil),        // 4: weir.v1.SetExpiry
+	(*NoteUsed)(nil),         // 5: weir.v1.NoteUsed
+	(*Actor)(nil),            // 6: weir.v1.Actor
+	(*RequestKey)(nil),       // 7: weir.v1.RequestKey
+	(*SubmitJob)(nil),        // 8: weir.v1.SubmitJob
+	(*SharedUse)(nil),        // 9: weir.v1.SharedUse
+	(*GrantLease)(nil),       // 10: weir.v1.GrantLease
+	(*Holder)(nil),           // 11: weir.v1.Holder
+	(*FinishAttempt)(nil),    // 12: weir.v1.FinishAttempt
+	(*FinishFacts)(nil),      // 13: weir.v1.FinishFacts
+	(*EndArtifactWait)(nil),  // 14: weir.v1.EndArtifactWait
+	(*SealLog)(nil),          // 15: weir.v1.SealLog
+	(*MoveLog)(nil),          // 16: weir.v1.MoveLog
+	(*ExpireLog)(nil),        // 17: weir.v1.ExpireLog
+	(*ExpireLease)(nil),      // 18: weir.v1.ExpireLease
+	(*CancelJob)(nil),        // 19: weir.v1.CancelJob
+	(*Trim)(nil),             // 20: weir.v1.Trim
+	(*Tick)(nil),             // 21: weir.v1.Tick
+	(*RegisterWorker)(nil),   // 22: weir.v1.RegisterWorker
+	(*ForgetWorker)(nil),     // 23: weir.v1.ForgetWorker
+	(*PauseWorkers)(nil),     // 24: weir.v1.PauseWorkers
+	(*PausePool)(nil),        // 25: weir.v1.PausePool
+	(*RecordChange)(nil),     // 26: weir.v1.RecordChange
+	(*Tell)(nil),             // 27: weir.v1.Tell
+	(*Happening)(nil),        // 28: weir.v1.Happening
+	(*CreatePool)(nil),       // 29: weir.v1.CreatePool
+	(*UpdatePool)(nil),       // 30: weir.v1.UpdatePool
+	(*DeletePool)(nil),       // 31: weir.v1.DeletePool
+	(*AddClient)(nil),        // 32: weir.v1.AddClient
+	(*RemoveClient)(nil),     // 33: weir.v1.RemoveClient
+	(*SetClientRate)(nil),    // 34: weir.v1.SetClientRate
+	(*SetClientLimit)(nil),   // 35: weir.v1.SetClientLimit
+	(*SetAllowance)(nil),     // 36: weir.v1.SetAllowance
+	(*SetCacheGroup)(nil),    // 37: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 38: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 39: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 40: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 41: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 42: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 43: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 44: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 45: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 46: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 47: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 48: weir.v1.NoteBegun
+	(*BeginBundle)(nil),      // 49: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 50: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 51: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 52: weir.v1.ClearCaches
+	(*DeleteArtifacts)(nil),  // 53: weir.v1.DeleteArtifacts
+	(*SetCacheReader)(nil),   // 54: weir.v1.SetCacheReader
+	(*ShareJobs)(nil),        // 55: weir.v1.ShareJobs
+	(*Backup)(nil),           // 56: weir.v1.Backup
+	(*Autopilot)(nil),        // 57: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 58: weir.v1.FilesBudget
+	(*Issuer)(nil),           // 59: weir.v1.Issuer
+	(*Label)(nil),            // 60: weir.v1.Label
+	(*Concurrency)(nil),      // 61: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 62: weir.v1.JobAbout
+	(*Reservation)(nil),      // 63: weir.v1.Reservation
+	(*Outcome)(nil),          // 64: weir.v1.Outcome
+	(LogLoss)(0),             // 65: weir.v1.LogLoss
+	(OutcomeKind)(0),         // 66: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 67: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 68: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 69: weir.v1.PrunedHint
+	(*Capability)(nil),       // 70: weir.v1.Capability
+	(*Bundle)(nil),           // 71: weir.v1.Bundle
+	(JobAccess)(0),           // 72: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
-	4,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
-	6,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
-	8,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
-	10, // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
-	13, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
-	16, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
-	17, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
-	18, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
-	14, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
-	15, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
-	19, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
-	20, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
-	21, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
-	27, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
-	28, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
-	29, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
-	30, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
-	31, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
-	32, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	40, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	41, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	42, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	43, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
-	22, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
-	23, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
-	24, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
-	25, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	37, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
-	39, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	33, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	34, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	38, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	35, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
-	46, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
-	36, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
-	44, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
-	45, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	54, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	55, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	47, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
-	48, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
-	49, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
-	50, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
-	52, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
-	51, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
-	53, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
-	56, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
-	12, // 47: weir.v1.Command.end_artifact_wait:type_name -> weir.v1.EndArtifactWait
+	6,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
+	8,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
+	10, // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
+	12, // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
+	15, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
+	18, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
+	19, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
+	20, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
+	16, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
+	17, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
+	21, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
+	22, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
+	23, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
+	29, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
+	30, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
+	31, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
+	32, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
+	33, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
+	34, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
+	42, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	43, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	44, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	45, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	24, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
+	25, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
+	26, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
+	27, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
+	39, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	41, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	35, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	36, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	40, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	37, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	48, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	38, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	46, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	47, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	56, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	57, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	49, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	50, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	51, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	52, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	54, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	53, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
+	55, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
+	58, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
+	14, // 47: weir.v1.Command.end_artifact_wait:type_name -> weir.v1.EndArtifactWait
 	2,  // 48: weir.v1.Command.add_login:type_name -> weir.v1.AddLogin
 	3,  // 49: weir.v1.Command.set_issuer:type_name -> weir.v1.SetIssuer
-	57, // 50: weir.v1.SetIssuer.issuer:type_name -> weir.v1.Issuer
-	5,  // 51: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	58, // 52: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	59, // 53: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	60, // 54: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
-	7,  // 55: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	61, // 56: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
-	9,  // 57: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	62, // 58: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	11, // 59: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
-	9,  // 60: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	63, // 61: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
-	64, // 62: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	58, // 63: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	65, // 64: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	26, // 65: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 66: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	66, // 67: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	66, // 68: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	66, // 69: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	67, // 70: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	68, // 71: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	57, // 72: weir.v1.CreateCapability.issuer:type_name -> weir.v1.Issuer
-	69, // 73: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	9,  // 74: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	9,  // 75: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	70, // 76: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	77, // [77:77] is the sub-list for method output_type
-	77, // [77:77] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	4,  // 50: weir.v1.Command.set_expiry:type_name -> weir.v1.SetExpiry
+	5,  // 51: weir.v1.Command.note_used:type_name -> weir.v1.NoteUsed
+	59, // 52: weir.v1.SetIssuer.issuer:type_name -> weir.v1.Issuer
+	7,  // 53: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	60, // 54: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	61, // 55: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	62, // 56: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	9,  // 57: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
+	63, // 58: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	11, // 59: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	64, // 60: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	13, // 61: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
+	11, // 62: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	65, // 63: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
+	66, // 64: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	60, // 65: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	67, // 66: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	28, // 67: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 68: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	68, // 69: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	68, // 70: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	68, // 71: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	69, // 72: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	70, // 73: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	59, // 74: weir.v1.CreateCapability.issuer:type_name -> weir.v1.Issuer
+	71, // 75: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	11, // 76: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	11, // 77: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	72, // 78: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	79, // [79:79] is the sub-list for method output_type
+	79, // [79:79] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4806,15 +4959,17 @@ func file_weir_v1_command_proto_init() {
 		(*Command_EndArtifactWait)(nil),
 		(*Command_AddLogin)(nil),
 		(*Command_SetIssuer)(nil),
+		(*Command_SetExpiry)(nil),
+		(*Command_NoteUsed)(nil),
 	}
-	file_weir_v1_command_proto_msgTypes[33].OneofWrappers = []any{}
+	file_weir_v1_command_proto_msgTypes[35].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5517,7 +5517,10 @@ type Capability struct {
 	CreatedMs     int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	RevokedMs     int64                  `protobuf:"varint,6,opt,name=revoked_ms,json=revokedMs,proto3" json:"revoked_ms,omitempty"`
 	Note          string                 `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
-	Trust         *Trust                 `protobuf:"bytes,8,opt,name=trust,proto3" json:"trust,omitempty"` // if set, the capability is a rule: it has no secret, and is used by logging in; from level 23
+	Trust         *Trust                 `protobuf:"bytes,8,opt,name=trust,proto3" json:"trust,omitempty"`                                    // if set, the capability is a rule: it has no secret, and is used by logging in; from level 23
+	ExpiresMs     int64                  `protobuf:"varint,9,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`          // 0: never; from level 23
+	WarnsFromMs   int64                  `protobuf:"varint,10,opt,name=warns_from_ms,json=warnsFromMs,proto3" json:"warns_from_ms,omitempty"` // from then on, its calls get a warning about the expiry; from level 23
+	UsedMs        int64                  `protobuf:"varint,11,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`                  // its last use, to within about an hour; 0: none is recorded; from level 23
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5608,6 +5611,27 @@ func (x *Capability) GetTrust() *Trust {
 	return nil
 }
 
+func (x *Capability) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *Capability) GetWarnsFromMs() int64 {
+	if x != nil {
+		return x.WarnsFromMs
+	}
+	return 0
+}
+
+func (x *Capability) GetUsedMs() int64 {
+	if x != nil {
+		return x.UsedMs
+	}
+	return 0
+}
+
 // Trust says which identity tokens may log in to a capability. Every field that is set must match.
 type Trust struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5616,6 +5640,7 @@ type Trust struct {
 	Repository    string                 `protobuf:"bytes,3,opt,name=repository,proto3" json:"repository,omitempty"` // the id of a repository, project or pipeline
 	Branch        string                 `protobuf:"bytes,4,opt,name=branch,proto3" json:"branch,omitempty"`         // the run is for this branch, and not merely about it
 	Claims        []string               `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"`         // NAME=VALUE; of several with one name, any one must match
+	App           string                 `protobuf:"bytes,6,opt,name=app,proto3" json:"app,omitempty"`               // for people: the audience of their tokens, in place of the cluster's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5683,6 +5708,13 @@ func (x *Trust) GetClaims() []string {
 		return x.Claims
 	}
 	return nil
+}
+
+func (x *Trust) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
 }
 
 // Issuer has the public keys of a system that signs identity tokens.
@@ -6225,7 +6257,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"PrunedHint\x12\x12\n" +
 	"\x04hint\x18\x01 \x01(\tR\x04hint\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\x04R\x05lease\"\xef\x01\n" +
+	"\x05lease\x18\x02 \x01(\x04R\x05lease\"\xcb\x02\n" +
 	"\n" +
 	"Capability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12+\n" +
@@ -6237,7 +6269,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"revoked_ms\x18\x06 \x01(\x03R\trevokedMs\x12\x12\n" +
 	"\x04note\x18\a \x01(\tR\x04note\x12$\n" +
-	"\x05trust\x18\b \x01(\v2\x0e.weir.v1.TrustR\x05trust\"\x87\x01\n" +
+	"\x05trust\x18\b \x01(\v2\x0e.weir.v1.TrustR\x05trust\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\t \x01(\x03R\texpiresMs\x12\"\n" +
+	"\rwarns_from_ms\x18\n" +
+	" \x01(\x03R\vwarnsFromMs\x12\x17\n" +
+	"\aused_ms\x18\v \x01(\x03R\x06usedMs\"\x99\x01\n" +
 	"\x05Trust\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x16\n" +
 	"\x06owners\x18\x02 \x03(\tR\x06owners\x12\x1e\n" +
@@ -6245,7 +6282,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"repository\x18\x03 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06branch\x18\x04 \x01(\tR\x06branch\x12\x16\n" +
-	"\x06claims\x18\x05 \x03(\tR\x06claims\"K\n" +
+	"\x06claims\x18\x05 \x03(\tR\x06claims\x12\x10\n" +
+	"\x03app\x18\x06 \x01(\tR\x03app\"K\n" +
 	"\x06Issuer\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\fR\x04keys\x12\x1b\n" +

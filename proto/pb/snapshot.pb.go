@@ -367,6 +367,7 @@ type SnapshotHeader struct {
 	KeepLogsUntilMs int64                  `protobuf:"varint,30,opt,name=keep_logs_until_ms,json=keepLogsUntilMs,proto3" json:"keep_logs_until_ms,omitempty"` // until then, nodes keep the logs that the last restore displaced; from level 10
 	FilesBudget     *FilesBudget           `protobuf:"bytes,31,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`                  // from level 16
 	Audience        string                 `protobuf:"bytes,32,opt,name=audience,proto3" json:"audience,omitempty"`                                           // of the identity tokens for this cluster; from level 23
+	UsesSinceMs     int64                  `protobuf:"varint,33,opt,name=uses_since_ms,json=usesSinceMs,proto3" json:"uses_since_ms,omitempty"`               // since when the uses of capabilities are recorded; from level 23
 	KeysFromMs      int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`                  // request keys made before this may have been dropped
 	WebUrl          string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                                 // where people find the cluster's web pages
 	Records         uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                            // number of records that follow, to detect a truncated file
@@ -535,6 +536,13 @@ func (x *SnapshotHeader) GetAudience() string {
 		return x.Audience
 	}
 	return ""
+}
+
+func (x *SnapshotHeader) GetUsesSinceMs() int64 {
+	if x != nil {
+		return x.UsesSinceMs
+	}
+	return 0
 }
 
 func (x *SnapshotHeader) GetKeysFromMs() int64 {
@@ -1748,7 +1756,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06issuer\x18\x19 \x01(\v2\x0f.weir.v1.IssuerH\x00R\x06issuer\x12&\n" +
 	"\x05login\x18\x1a \x01(\v2\x0e.weir.v1.LoginH\x00R\x05loginB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\x80\x06\n" +
+	"\x10\v\"\xa4\x06\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1773,7 +1781,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12+\n" +
 	"\x12keep_logs_until_ms\x18\x1e \x01(\x03R\x0fkeepLogsUntilMs\x127\n" +
 	"\ffiles_budget\x18\x1f \x01(\v2\x14.weir.v1.FilesBudgetR\vfilesBudget\x12\x1a\n" +
-	"\baudience\x18  \x01(\tR\baudience\x12 \n" +
+	"\baudience\x18  \x01(\tR\baudience\x12\"\n" +
+	"\ruses_since_ms\x18! \x01(\x03R\vusesSinceMs\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +

@@ -39,6 +39,9 @@ const (
 	MetaLogin         = "weir-login"         // present if the token is that of a login; it only chooses the text of a refusal
 )
 
+// MetaExpiry is the header key of a warning for the user that the capability expires soon.
+const MetaExpiry = "weir-expiry-bin"
+
 // Header keys of stale reads and of the events stream.
 const (
 	MetaLastContact = "weir-last-contact-ms" // milliseconds since the node heard from a leader; missing if it never has

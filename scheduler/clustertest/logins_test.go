@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/testenv/issuertest"
 	"github.com/weirbuild/weir/proto/capability"
@@ -340,5 +341,31 @@ func TestRefusedLoginsDisturbNoOtherCall(t *testing.T) {
 	t.Logf("%.0f refusals a second", float64(refused.Load())/time.Since(begun).Seconds())
 	if now := c.Leader().currentTerm(); now != term {
 		t.Errorf("the term has gone from %d to %d", term, now)
+	}
+}
+
+func TestStatusNamesCapabilitiesInUseThatExpireSoon(t *testing.T) {
+	testenv.Slow(t, "restarts a node")
+	t.Parallel()
+	c := Start(t, Options{Nodes: 1})
+	const day = 24 * time.Hour
+	request := func() *pb.CreateCapabilityRequest {
+		return &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, ValidForMs: (8 * day).Milliseconds()}
+	}
+	_, used := c.NewCapability(request())
+	_, unused := c.NewCapability(request())
+	node := c.Nodes[0]
+	node.Stop()
+	node.Ahead = 7 * day
+	node.Start()
+	note := &pb.Command{MinLevel: fsm.ExpiryLevel, Op: &pb.Command_NoteUsed{NoteUsed: &pb.NoteUsed{Ids: []string{used}}}}
+	c.must(errorOf(c.Leader().Server.Store().Propose(c.Context(), note)))
+	status, err := c.Client(c.Admin).Members().Status(c.Context(), &pb.StatusRequest{})
+	c.must(err)
+	_, page := c.fetchPage(node, "/metrics")
+	for id, want := range map[string]bool{used: true, unused: false} {
+		if strings.Contains(status.Warning, id+" expires at") != want || strings.Contains(page, `expiry_seconds{capability="`+id) != want {
+			t.Errorf("the status or the metrics are wrong about %s: %s", id, status.Warning)
+		}
 	}
 }

@@ -109,6 +109,7 @@ func TestLogins(t *testing.T) {
 	w.checkExamples()
 	w.checkOtherSources()
 	w.checkAdminsCommands()
+	w.checkExpiry()
 }
 
 // checkExamples also checks that a branch starts from main's cache and cannot change it, and that no job gets a token.
@@ -181,13 +182,35 @@ func (w *loginWorld) checkAdminsCommands() {
 	}
 }
 
+func (w *loginWorld) checkExpiry() {
+	w.require(w.tryAsAdmin("cap", "create", "worker", "--pool", pool, "--expires", "1d"), 4, "only submit, read and operator")
+	w.require(w.tryAsAdmin("cap", "create", "read", "--expires", "0"), 2, "or never")
+	w.RunAsAdmin("cap", "create", "submit", "--client", "app", "--expires", "90d", "--file", "short.cap")
+	asHolder := func(args ...string) weirtest.Result { return weirtest.Run(w.TB, w.WeirCommand("short.cap", args...)) }
+	job := strings.TrimSpace(asHolder("submit", "--pool", pool, "--detach", "--", "sleep", "1").Out)
+	if list := w.RunAsAdmin("cap", "list"); !regexp.MustCompile(`cap-6 .* valid +\d{4}-\d\d-\d\d +\S+ ago`).MatchString(list) {
+		w.Errorf("the list lacks the date or the use:\n%s", list)
+	}
+
+	w.RunAsAdmin("cap", "expire", "cap-6", "1ms")
+	w.RunAsAdmin("cap", "expire", "cap-5", "1ms")
+	w.WaitUntil("the job to succeed", func() bool { return strings.Contains(w.RunAsAdmin("job", "show", job), "succeeded") })
+	w.RunAsAdmin("client", "add", "later", "--no-cap") // the state's time advances with commands
+	w.require(asHolder("pool", "list"), 4, "weir cap expire cap-6")
+	main := []string{"WEIR_ID_TOKEN=" + w.issuer.Sign(w.audience, issuertest.GitHub("main"))}
+	w.require(w.runWith(main, "pool", "list"), 4, "capability cap-5 expired at") // the wider rule does not take over
+	w.require(w.tryAsAdmin("cap", "list"), 0, " expired ")
+	w.RunAsAdmin("cap", "expire", "cap-6", "never")
+	w.require(asHolder("pool", "list"), 0, pool)
+}
+
 func TestReleasedLeaderLeavesNoCapabilityForNewFlags(t *testing.T) {
 	testenv.Slow(t, "runs a released node")
 	t.Parallel()
 	f := weirtest.Start(t, local.Config{Nodes: 1, Binary: weirtest.ReleasedProgram(t)})
 	f.RunAsAdmin("pool", "create", pool, "--no-cap")
 	f.RunAsAdmin("client", "add", "ci", "--no-cap")
-	for _, flags := range []string{"--issuer https://issuer.test --owner 4711"} {
+	for _, flags := range []string{"--issuer https://issuer.test --owner 4711", "--expires 90d", "--expires 90d --file new.cap"} {
 		cmd := f.WeirCommand(f.AdminFile, strings.Fields("cap create submit --client ci --pool linux "+flags)...)
 		cmd.Path = weirtest.Program(t)
 		r := weirtest.Run(t, cmd)

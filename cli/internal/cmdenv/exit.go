@@ -125,6 +125,12 @@ func RefusedError(format string, args ...any) error {
 	return WithExitCode(ExitRefused, fmt.Errorf(format, args...))
 }
 
+// IsRefusedError reports whether err comes from RefusedError.
+func IsRefusedError(err error) bool {
+	coded, ok := errors.AsType[*CodedError](err)
+	return ok && coded.code == ExitRefused
+}
+
 // PrintError prints a command's error, unless it has passed through MarkReported.
 func PrintError(w io.Writer, err error) {
 	if _, ok := errors.AsType[*quietError](err); ok {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/proto/client"
 )
@@ -31,10 +32,15 @@ func (e *Env) ProxyURL() (string, error) {
 	return text, nil
 }
 
-// CompleteOptions adds the options that all clients of a command share: the user agent and the HTTP
-// proxy.
+// CompleteOptions adds the options that all clients of a command share: the user agent, the HTTP
+// proxy, and the warning of an expiry.
 func (e *Env) CompleteOptions(o client.Options) (_ client.Options, err error) {
 	o.Agent = "weir/" + e.Version
+	o.Expiring = func(line string) {
+		if !e.hasWarnedOfExpiry.Swap(true) {
+			e.PrintStatus("warning: %s", ui.Clean(line))
+		}
+	}
 	o.Proxy, err = e.ProxyURL()
 	return o, err
 }

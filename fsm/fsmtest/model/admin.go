@@ -37,6 +37,10 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 		return m.addLogin(op.AddLogin)
 	case *pb.Command_SetIssuer:
 		return m.setIssuer(op.SetIssuer)
+	case *pb.Command_SetExpiry:
+		return m.setExpiry(op.SetExpiry)
+	case *pb.Command_NoteUsed:
+		return m.noteUsed(op.NoteUsed)
 	case *pb.Command_PauseWorkers:
 		return m.pauseWorkers(op.PauseWorkers)
 	case *pb.Command_FreePermit:
@@ -268,7 +272,7 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 	cp := &fsm.Capability{Kind: v.GetKind(), Client: v.GetClient(), Token: fsm.Digest(c.GetTokenSha256()), Created: m.now}
 	cp.Pools = slices.Compact(slices.Sorted(slices.Values(v.GetPools())))
 	cp.Trust = v.GetTrust()
-	if !isWellFormed(cp, c.GetFirstAdmin()) {
+	if !isWellFormed(cp, c.GetFirstAdmin()) || !m.setLifetime(cp, c.GetValidForMs()) {
 		return refuse(fsm.Invalid)
 	}
 	for _, old := range m.caps {
@@ -276,7 +280,7 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 			continue
 		}
 		hasSameRights := old.Kind == cp.Kind && old.Client == cp.Client && slices.Equal(old.Pools, cp.Pools)
-		if old.Revoked == 0 && hasSameRights && proto.Equal(old.Trust, cp.Trust) {
+		if old.Revoked == 0 && hasSameRights && proto.Equal(old.Trust, cp.Trust) && (old.Expires == 0) == (cp.Expires == 0) {
 			return fsm.Result{ID: old.ID, Repeat: true}
 		}
 		return refuse(fsm.Conflict)

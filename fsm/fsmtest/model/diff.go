@@ -23,6 +23,7 @@ func (m *Model) Diff(s *fsm.State) error {
 		{"shares", showLines(slices.Collect(s.Shares("")), showShare), m.showShares()},
 		{"clients", showLines(slices.Collect(s.Clients()), showClient), m.showClients()},
 		{"capabilities", showLines(slices.Collect(s.Capabilities()), showCapability), showLines(m.caps, showCapability)},
+		{"first uses", fmt.Sprint(s.UsesSince()), fmt.Sprint(m.usesSince)},
 		{"audiences", s.Audience(), m.audience},
 		{"issuers", showLines(s.Issuers(), showIssuer), showLines(valuesByKey(m.issuers), showIssuer)},
 		{"logins", showLines(s.Logins(), showLogin), showLines(valuesByKey(m.logins), showLogin)},

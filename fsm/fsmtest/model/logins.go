@@ -71,3 +71,44 @@ func valuesByKey[V any](all map[string]V) (values []V) {
 	}
 	return values
 }
+
+// setLifetime sets the dates of expiry, and reports whether the capability may have them.
+func (m *Model) setLifetime(c *fsm.Capability, ms int64) bool {
+	mayExpire := []pb.CapabilityKind{pb.CapabilityKind_CAPABILITY_SUBMIT, pb.CapabilityKind_CAPABILITY_READ, pb.CapabilityKind_CAPABILITY_OPERATOR}
+	if ms < 0 || (ms > 0 && !slices.Contains(mayExpire, c.Kind)) {
+		return false
+	}
+	c.Expires, c.WarnsFrom = 0, 0
+	if ms > 0 {
+		c.Expires = m.now + ms
+		c.WarnsFrom = max(c.Expires-fsm.ExpiryNotice, c.Expires-ms/4)
+	}
+	return true
+}
+
+func (m *Model) setExpiry(c *pb.SetExpiry) fsm.Result {
+	i := slices.IndexFunc(m.caps, func(cp *fsm.Capability) bool { return cp.ID == c.Id })
+	if i < 0 {
+		return refuse(fsm.NotFound)
+	}
+	before := showCapability(m.caps[i])
+	switch {
+	case m.caps[i].Revoked != 0:
+		return refuse(fsm.Refused)
+	case !m.setLifetime(m.caps[i], c.ValidForMs):
+		return refuse(fsm.Invalid)
+	}
+	return fsm.Result{ID: c.Id, Repeat: showCapability(m.caps[i]) == before}
+}
+
+func (m *Model) noteUsed(c *pb.NoteUsed) fsm.Result {
+	if m.usesSince == 0 {
+		m.usesSince = m.now
+	}
+	for _, cp := range m.caps {
+		if slices.Contains(c.Ids, cp.ID) {
+			cp.Used = m.now
+		}
+	}
+	return fsm.Result{}
+}

@@ -50,9 +50,10 @@ type Model struct {
 	costs   map[[3]string]*averages    // measured durations, by pool, client and hint; see noHint
 	caps    []*fsm.Capability
 
-	audience string
-	issuers  map[string]*pb.Issuer // by URL
-	logins   map[string]*pb.Login  // by the hash of the token
+	usesSince int64
+	audience  string
+	issuers   map[string]*pb.Issuer // by URL
+	logins    map[string]*pb.Login  // by the hash of the token
 
 	events []fsm.Event // the events of the command that is being applied
 }

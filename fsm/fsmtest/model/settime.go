@@ -56,8 +56,9 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 		past(&a.used)
 	}
 	for _, c := range m.caps {
-		past(&c.Created, &c.Revoked)
+		past(&c.Created, &c.Revoked, &c.Used)
 	}
+	past(&m.usesSince)
 	for _, l := range m.logins {
 		l.ExpiresMs -= by
 	}

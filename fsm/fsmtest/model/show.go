@@ -93,6 +93,6 @@ func (m *Model) showClients() string {
 }
 
 func showCapability(c *fsm.Capability) string {
-	return fmt.Sprintf("%s %v client %q pools %v since %d, revoked %d, trust %q",
-		c.ID, c.Kind, c.Client, c.Pools, c.Created, c.Revoked, fsm.DescribeTrust(c.Trust))
+	return fmt.Sprintf("%s %v client %q pools %v since %d, revoked %d, trust %q, expires %d, warns from %d, used %d",
+		c.ID, c.Kind, c.Client, c.Pools, c.Created, c.Revoked, fsm.DescribeTrust(c.Trust), c.Expires, c.WarnsFrom, c.Used)
 }

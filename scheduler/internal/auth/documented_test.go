@@ -54,7 +54,7 @@ var accessRows = map[string][]string{
 	"read the nodes' own logs, collect diagnostics": {pb.Membership_ReadNodeLog_FullMethodName, pb.Membership_Diagnose_FullMethodName},
 	"capabilities: create, list, revoke; remove clients; share their jobs": {
 		pb.AdminService_CreateCapability_FullMethodName, pb.AdminService_ListCapabilities_FullMethodName,
-		pb.AdminService_SetIssuerKeys_FullMethodName,
+		pb.AdminService_SetIssuerKeys_FullMethodName, pb.AdminService_ExpireCapability_FullMethodName,
 		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName, pb.AdminService_ShareJobs_FullMethodName,
 	},
 	"save snapshots":    {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName, pb.BackupService_ReportAgent_FullMethodName},

@@ -20,6 +20,9 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 			return nil, err
 		}
 	}
+	if id.expiryWarning != "" {
+		_ = grpc.SetHeader(ctx, id.warningHeader()) // fails only if the caller has gone
+	}
 	return next(With(ctx, id), req)
 }
 
@@ -29,6 +32,9 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 	id, err := g.admitCall(ss.Context(), info.FullMethod)
 	if err != nil {
 		return err
+	}
+	if id.expiryWarning != "" {
+		_ = ss.SetHeader(id.warningHeader()) // fails only if the caller has gone
 	}
 	s := newStream(ss, id, g.State)
 	s.restores = info.FullMethod == pb.BackupService_Restore_FullMethodName

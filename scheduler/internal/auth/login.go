@@ -72,11 +72,11 @@ func (g *Guard) HasLostAccess(ctx context.Context) bool {
 	return found.refusal != nil
 }
 
-// endLapsedStreams ends the streams of logins that have ended, or whose rule was revoked. A stream may be
-// registered under a rule that its login has left.
+// endLapsedStreams ends the streams of logins that have ended, or whose rule was revoked, and those of
+// expired capabilities. A stream may be registered under a rule that its login has left.
 func (g *Guard) endLapsedStreams() {
 	for _, id := range g.streams.capabilityIDs() {
-		if g.isRule(id) {
+		if g.isRule(id) || g.hasExpired(id) {
 			g.recheckStreamsOf(id)
 		}
 	}

@@ -32,10 +32,11 @@ func Mint(e *cmdenv.Env, file string, ask func(hash []byte) (*pb.NewCapability, 
 		return err
 	}
 	made, err := ask(client.TokenHash(t))
+	isRefused := err != nil && (client.Refused(err) || cmdenv.IsRefusedError(err))
 	switch {
-	case err != nil && client.Refused(err) && earlier:
+	case isRefused && earlier:
 		return fmt.Errorf("%w\nThe secret of an earlier attempt is still in %s: delete it if you do not need it", err, pending)
-	case err != nil && client.Refused(err):
+	case isRefused:
 		return errors.Join(err, os.Remove(pending))
 	case err != nil:
 		return fmt.Errorf("%w\nRun the same command again to continue; the secret is in %s", err, pending)
