@@ -82,7 +82,7 @@ func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, 
 	if err != nil {
 		return nil, nil, err
 	}
-	c.node.line.recordRoundTrip(begun)
+	c.node.line.recordHandshake(begun)
 	c.node.handshakeTime.Store(int64(time.Since(begun)))
 	return grpcconn.ClientWithReceipts(below.Above(conn)), info, nil
 }

@@ -17,6 +17,7 @@ import (
 
 const (
 	// suspicionDelay is how long an answer may take beyond a round trip, before the client asks the other nodes.
+	// A slow link does not extend it: a needless suspicion costs only a few calls, and gives up on nothing.
 	suspicionDelay       = 500 * time.Millisecond
 	replacedPollInterval = 150 * time.Millisecond
 )
@@ -29,7 +30,7 @@ func (p *pool) watchForReplacement(ctx context.Context, n *node, giveUp func()) 
 	ctx, cancel := context.WithCancel(ctx)
 	begun := time.Now()
 	done := make(chan struct{})
-	timer := time.AfterFunc(suspicionDelay+time.Duration(n.dialTime.Load())+delaysPerStep*p.line.recentDelay(), func() {
+	timer := time.AfterFunc(suspicionDelay+time.Duration(n.dialTime.Load()), func() {
 		defer close(done)
 		if p.awaitReplacement(ctx, n, begun) {
 			giveUp()

@@ -26,7 +26,30 @@ const (
 
 // slowLine detects a slow network link. It remembers the last round trip of a connection setup that
 // succeeded but was late.
+//
+// A late handshake may also mean that the node was frozen, whereas its kernel answers a TCP connect even then.
+// So both extend the time until the client gives up, but only a late connect delays its try of another node.
 type slowLine struct {
+	anyStep lastLateRoundTrip // a TCP connect or a handshake
+	connect lastLateRoundTrip
+}
+
+func (l *slowLine) recordConnect(begun time.Time) {
+	l.connect.record(begun)
+	l.anyStep.record(begun)
+}
+
+func (l *slowLine) recordHandshake(begun time.Time) { l.anyStep.record(begun) }
+
+// recentDelay returns how late the last late connect or handshake was.
+func (l *slowLine) recentDelay() time.Duration { return l.anyStep.recentDelay() }
+
+// extendHeadStart returns how long a node has to answer on this link before another one is tried too.
+func (l *slowLine) extendHeadStart(usual time.Duration) time.Duration {
+	return usual + l.connect.recentDelay()
+}
+
+type lastLateRoundTrip struct {
 	last atomic.Pointer[lateRoundTrip] // nil if no round trip has been late
 }
 
@@ -35,8 +58,8 @@ type lateRoundTrip struct {
 	endedAt time.Time
 }
 
-// recordRoundTrip records a round trip that started at begun and has just ended, if it was late.
-func (l *slowLine) recordRoundTrip(begun time.Time) {
+// record records a round trip that started at begun and has just ended, if it was late.
+func (l *lastLateRoundTrip) record(begun time.Time) {
 	delay := time.Since(begun) - usualRoundTrip
 	if delay > 0 {
 		l.last.Store(&lateRoundTrip{delay: min(delay, maxLineDelay), endedAt: time.Now()})
@@ -45,7 +68,7 @@ func (l *slowLine) recordRoundTrip(begun time.Time) {
 
 // recentDelay returns how late the last late round trip was, or 0 if there was none within
 // slowLineMemory.
-func (l *slowLine) recentDelay() time.Duration {
+func (l *lastLateRoundTrip) recentDelay() time.Duration {
 	last := l.last.Load()
 	if last == nil || time.Since(last.endedAt) > slowLineMemory {
 		return 0

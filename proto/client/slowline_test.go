@@ -146,3 +146,19 @@ func TestCloseDoesNotWaitBehindAnUpload(t *testing.T) {
 		}
 	})
 }
+
+// The handshake with a node that was frozen has ended late. Then the only node that has not failed is silent.
+func TestLateHandshakeDelaysNoOtherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl, _ := placedClient(t, placedNode(1, "leader", 0), placedNode(2, "follower", time.Hour))
+		checkCallGoesTo(t, cl, 1)
+		cl.pool.line.recordHandshake(time.Now().Add(-5 * time.Second))
+		cl.pool.deprioritizeNode(cl.pool.nodes[0])
+		begun := time.Now()
+		checkCallGoesTo(t, cl, 1)
+		if took := time.Since(begun); took > fallbackDelay {
+			t.Errorf("the call took %v", took)
+		}
+		time.Sleep(time.Second) // let the search for a nearer node finish
+	})
+}
