@@ -22,8 +22,8 @@ func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
 		defer n.delivering.Unlock()
 		call.RespChan <- n.answerCall(ctx, r, call)
 	}
-	var snapshots sync.WaitGroup
-	defer snapshots.Wait()
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
 	for {
 		var call raft.RPC
 		select {
@@ -31,15 +31,25 @@ func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		}
-		if _, isSnapshot := call.Command.(*raft.InstallSnapshotRequest); !isSnapshot {
+		switch request := call.Command.(type) {
+		case *raft.InstallSnapshotRequest:
+			waiting.Go(func() { // votes must not wait for this node's own snapshot
+				n.snapshotting.Lock()
+				defer n.snapshotting.Unlock()
+				deliver(call)
+			})
+		case *raft.RequestPreVoteRequest:
+			if !n.noteCompetingCandidate(r, request) {
+				deliver(call)
+				continue
+			}
+			waiting.Go(func() { // the leader's calls must not wait: they refute the evidence against it
+				n.awaitEndOfGrace(ctx, r)
+				deliver(call)
+			})
+		default:
 			deliver(call)
-			continue
 		}
-		snapshots.Go(func() { // votes must not wait for this node's own snapshot
-			n.snapshotting.Lock()
-			defer n.snapshotting.Unlock()
-			deliver(call)
-		})
 	}
 }
 
@@ -64,7 +74,6 @@ func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft
 	case *raft.InstallSnapshotRequest:
 		return n.receiveSnapshot(ctx, r, request, call.Reader)
 	case *raft.RequestPreVoteRequest:
-		n.noteCompetingCandidate(r, request)
 		n.adjustPreVoteRequest(r, request)
 	case *raft.RequestVoteRequest:
 		n.adjustVoteRequest(r, request)

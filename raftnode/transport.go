@@ -60,9 +60,9 @@ func (n *Node) newWire() *transport.Wire {
 // shouldSkipElection reports whether this node should not stand for election although it is a candidate.
 //
 // A candidate that began with TimeoutNow takes entries, and so may lose its vote. And a leader that has stepped down
-// because of its disk is the first to notice that there is no leader, so it would keep winning. The
-// other nodes need up to three election timeouts to start an election. The same holds for a leader
-// that has stepped down because it could not serve.
+// because of its disk is the first to notice that there is no leader, so it would keep winning. If
+// their early election fails, the other nodes need up to three election timeouts to start one. The same holds
+// for a leader that has stepped down because it could not serve.
 func (n *Node) shouldSkipElection() bool {
 	r := n.raft.Load()
 	if r == nil || !hasVote(r, n.self.ID) {

@@ -3,13 +3,10 @@
 package clustersim
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 // atRoundTrip returns settings with the profile wan, and that average round trip between all machines.
@@ -168,22 +165,7 @@ func TestScenarioFollowerEndsNoSession(t *testing.T) {
 // The client has a connection to the leader that falls silent, and makes a call just after the election.
 func TestScenarioClientFollowsElectionAfterSilence(t *testing.T) {
 	tellInEveryRun(t, overWAN(wholeCluster()), func(s *stage) {
-		l := s.level.(*clusterLevel)
-		var used *machine
-		must(s.call("ask which node answers", func(ctx context.Context) error {
-			status, err := l.admin.Members().Status(ctx, &pb.StatusRequest{})
-			used = s.machines[slices.IndexFunc(s.machines, func(m *machine) bool { return m.name == status.GetName() })]
-			return err
-		}))
-		s.makeLeader(used)
-		s.begin("freeze", used)
-		s.awaitMessage("leading", s.machinesExcept(used)...)
-		elected := time.Now()
-		err := s.call("list the pools", func(ctx context.Context) error {
-			_, err := l.admin.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
-			return err
-		})
-		s.require(err == nil && time.Since(elected) < time.Second, "the call took %v", time.Since(elected))
+		s.requireClientToFollowElection(s.level.(*clusterLevel).admin)
 	})
 }
 

@@ -88,7 +88,11 @@ func onEachStore(t *testing.T, test func(*testing.T, *Cluster)) {
 }
 
 // missedLeaders counts how often a follower has started an election because it no longer heard a leader.
-func (c *Cluster) missedLeaders() int { return strings.Count(c.Log(), "heartbeat timeout reached") }
+func (c *Cluster) missedLeaders() int { return countMissedLeaders(c.Log()) }
+
+func countMissedLeaders(log string) int {
+	return strings.Count(log, "heartbeat timeout reached") + strings.Count(log, "starting an election early")
+}
 
 func TestLeaderCrashes(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {

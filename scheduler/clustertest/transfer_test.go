@@ -49,7 +49,7 @@ func TestTransferToUnreachableNode(t *testing.T) {
 func (c *Cluster) countSilences(but *Node) (n int) {
 	for line := range strings.Lines(c.Log()) {
 		if !strings.Contains(line, but.Name+".raft") &&
-			(strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
+			(countMissedLeaders(line) > 0 || strings.Contains(line, "failed to contact quorum")) {
 			n++
 		}
 	}
