@@ -6,8 +6,10 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/cli"
+	"github.com/weirbuild/weir/internal/sys/heapfloor"
 )
 
 func main() {
+	heapfloor.DelayFirstCollection() // a daemon ends the delay when it opens its log
 	os.Exit(cli.Main(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

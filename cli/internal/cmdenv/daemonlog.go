@@ -8,12 +8,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/sys/heapfloor"
 	"github.com/weirbuild/weir/internal/sys/logqueue"
 )
 
 // OpenDaemonLog returns a logger for standard error. From now on, no write to Stderr waits for its
 // reader, not even that of the command's last error. The process also outlives that reader.
 func (e *Env) OpenDaemonLog(newLogger func(io.Writer) hclog.Logger) hclog.Logger {
+	heapfloor.EndDelay() // only a short command gains from a late first collection
 	// Go ends a process whose standard error is a broken pipe, unless it asks for the signal. Jobs would
 	// inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)

@@ -1,5 +1,5 @@
-// Package heapfloor makes garbage collections rarer while a process passes much data through a small
-// heap. Go collects whenever the heap has doubled, which is then after every few megabytes. It has no
+// Package heapfloor makes garbage collections rarer while a command starts, or passes much data through
+// a small heap. Go collects whenever the heap has doubled, which is then after every few megabytes. It has no
 // setting for a least size of the heap, and a larger GOGC would also multiply a large heap.
 package heapfloor
 

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/sys/heapfloor"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/logship"
@@ -241,6 +242,7 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 	if err != nil {
 		return err
 	}
+	heapfloor.EndDelay()
 	g, ctx := errgroup.WithContext(ctx)
 	if cfg.Hold {
 		debug.SetGCPercent(largePoolGCPercent)
