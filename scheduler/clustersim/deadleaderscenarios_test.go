@@ -195,14 +195,17 @@ func TestScenarioKeyHoldsBehindRejectingFirewall(t *testing.T) {
 	}
 }
 
+// The followers of a frozen leader cannot reach each other until their early election is over, and Raft has made
+// both candidates. So their pre-votes cross.
 func TestScenarioDistantCandidatesDoNotSplitTheVote(t *testing.T) {
 	tell(t, atRoundTrip(threeNodes(), 400*time.Millisecond), func(s *stage) {
-		const failovers = 60
+		const failovers = 24
 		splits := uint64(0)
 		for range failovers {
-			leader, _, _ := s.roles()
+			leader, a, b := s.roles()
 			term := slices.Max(slices.Collect(maps.Keys(s.leaders)))
 			frozen := s.begin("freeze", leader)
+			s.after(s.beats(3), s.cutOff(pick(s.noise, a, b)).end)
 			s.awaitMessage("leading", s.machines...)
 			splits += slices.Max(slices.Collect(maps.Keys(s.leaders))) - term - 1
 			frozen.end()

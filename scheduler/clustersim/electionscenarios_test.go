@@ -56,20 +56,30 @@ func TestScenarioDiskHangsDuringChangeOfMembers(t *testing.T) {
 	})
 }
 
-// A leader steps down for its disk, which recovers at once. Another node must win nevertheless.
+// A leader steps down for its disk, which recovers at once. Its timer ends before the others can ask for votes.
+// Another node must win nevertheless.
 func TestScenarioLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
-		for range 20 {
-			former, _, _ := s.roles()
+		for range 3 {
+			former, a, b := s.roles()
 			stall := s.begin("stall", former)
 			s.propose(former, 0)
 			s.awaitMessage("entering follower state", former)
 			stall.end()
+			s.after(s.beats(2.5), s.holdCallsOf(a).end)
+			s.holdCallsOf(b)
 			winner := s.awaitMessage(winsElection, s.machines...)
 			s.require(winner != former, "%s was elected again", former.name)
+			s.endFaults()
 			s.sleep(3 * time.Second)
 		}
 	})
+}
+
+// holdCallsOf holds back a node's own calls. It still answers those of others.
+func (s *stage) holdCallsOf(m *machine) *activeFault {
+	isOwnCall := func(p packet) bool { return p.from == m.host && p.server != m.host }
+	return s.disturb("hold the calls of "+m.name, &filter{matches: isOwnCall, drops: true})
 }
 
 // A node misses that a new node has replaced another voter. Then the leader is lost, and only the new
