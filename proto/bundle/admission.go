@@ -20,6 +20,9 @@ type admission struct {
 
 // admitName is tree.WorkingTree.Admit.
 func (a *admission) admitName(name string, info fs.FileInfo, standing tree.Standing) bool {
+	if !standing.IsTracked {
+		a.selection.HasUntracked = true
+	}
 	if info.IsDir() { // each file in it gets its own answer, unless the whole directory is held
 		if !standing.IsTracked || standing.IsInUntrackedRepository {
 			a.otherRepositories[name] = info

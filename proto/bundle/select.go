@@ -33,6 +33,9 @@ type Selection struct {
 	// Untracked lists the files and links of a working tree that git does not track, and that no
 	// pattern of TreeOptions.Include names. It has the order of Entries.
 	Untracked []string
+	// HasUntracked says that a working tree has a name that git neither tracks nor ignores. Unlike for Untracked,
+	// that may be a nested repository, or a file that was left out.
+	HasUntracked bool
 	// Doubtful lists the entries of a working tree that may be secrets, with the reasons. The caller must refuse
 	// the selection, or take them out.
 	Doubtful []Skipped
