@@ -12,7 +12,8 @@ import (
 )
 
 // DescribeCheckout returns the commit and repository of a directory, or nil if git knows no commit
-// there. A part of a working tree counts as modified.
+// there. A part of a working tree counts as modified. It does not search for untracked files, which would take
+// most of the time: an upload has found them anyway, and its CompleteCheckout counts them.
 func DescribeCheckout(ctx context.Context, dir string) *pb.Checkout {
 	out, err := gitcmd.Run(ctx, dir, nil, "rev-parse", "HEAD", "--show-prefix")
 	if err != nil {
@@ -24,9 +25,9 @@ func DescribeCheckout(ctx context.Context, dir string) *pb.Checkout {
 	return &pb.Checkout{Repository: gitaddress.RemoveLogin(origin), Commit: commit, Modified: prefix != "" || !isClean(ctx, dir)}
 }
 
-// isClean reports whether git status shows no change, whatever the user has told it to hide.
+// isClean reports whether git status shows no change of a tracked file, whatever the user has told it to hide.
 func isClean(ctx context.Context, dir string) bool {
-	out, err := gitcmd.Run(ctx, dir, nil, "status", "--porcelain", "--untracked-files=normal", "--ignore-submodules=none", "--no-renames")
+	out, err := gitcmd.Run(ctx, dir, nil, "status", "--porcelain", "--untracked-files=no", "--ignore-submodules=none", "--no-renames")
 	return err == nil && out == "" && !hasHiddenEdit(ctx, dir)
 }
 

@@ -6,8 +6,40 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/cli/internal/worktree/upload/uploadtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
+
+func TestUploadCompletesCheckoutWithUntrackedFiles(t *testing.T) {
+	const submodule = "git clone -q $URL lib; git add lib; git commit -qm lib; "
+	const newFile, nested = "touch new", "git clone -q $URL nested"
+	store := uploadtest.NewStore(t)
+	f := newForge(t)
+	for script, want := range uploadtest.SelectCases(t, map[string]bool{
+		"": false,
+		"mkdir -p .git/info; echo new >.git/info/exclude; touch new": false,
+		"mkdir empty": false,
+		newFile:       true,
+		"git config status.showUntrackedFiles no; touch new": true,
+		submodule:                   false,
+		submodule + "touch lib/new": true,
+		"mkdir dir; touch dir/new":  true,
+		nested:                      true,
+		"git init -q nested":        true,
+		"echo x >in/a":              true,
+		"cp in/a .git/a; echo x >in/a; cp .git/a in/a": false,
+	}, newFile, nested) {
+		dir := f.checkOut("git clone $URL .; " + script)
+		checkout := gitexport.DescribeCheckout(t.Context(), dir)
+		sent, err := upload.Send(t.Context(), store, upload.Options{Dir: dir, EmptyDirs: true})
+		testenv.Must(t, err)
+		sent.CompleteCheckout(checkout)
+		if checkout.Modified != want {
+			t.Errorf("%q: modified is %v, want %v", script, checkout.Modified, want)
+		}
+	}
+}
 
 func TestCheckoutSeesEditsThatGitStatusHides(t *testing.T) {
 	const assume, skip = "git update-index --assume-unchanged in/a; ", "git update-index --skip-worktree in/a; "
