@@ -110,7 +110,7 @@ func newRoot(e *cmdenv.Env) *cobra.Command {
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
 	addToGroup(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
-	addToGroup(root, "build", newExec(e), newRun(e), newShell(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e))
+	addToGroup(root, "build", newExec(e), newRun(e), newShell(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newLogin(e))
 	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
 	addToGroup(root, "set up", newSetup(e), newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))

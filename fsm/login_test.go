@@ -33,13 +33,18 @@ func worksAs(s *fsm.State, token string) string {
 
 func TestUnsafeRulesAreRefused(t *testing.T) {
 	for want, change := range map[string]func(*pb.Capability){
-		"<nil>":                       func(*pb.Capability) {},
-		"only a submit":               func(c *pb.Capability) { c.Kind = pb.CapabilityKind_CAPABILITY_ADMIN },
-		"name the pools":              func(c *pb.Capability) { c.Pools = nil },
-		"https URL":                   func(c *pb.Capability) { c.Trust.Issuer = "http://a" },
-		"without a user":              func(c *pb.Capability) { c.Trust.Issuer = "https://user:password@a" },
-		"give --owner":                func(c *pb.Capability) { c.Trust.Owners = nil },
-		"sub=SUBJECT without a *":     func(c *pb.Capability) { c.Trust.Owners, c.Trust.Claims = nil, []string{"sub=a", "sub=b*"} },
+		"<nil>":                   func(*pb.Capability) {},
+		"only a submit":           func(c *pb.Capability) { c.Kind = pb.CapabilityKind_CAPABILITY_ADMIN },
+		"name the pools":          func(c *pb.Capability) { c.Pools = nil },
+		"https URL":               func(c *pb.Capability) { c.Trust.Issuer = "http://a" },
+		"without a user":          func(c *pb.Capability) { c.Trust.Issuer = "https://user:password@a" },
+		"give --owner":            func(c *pb.Capability) { c.Trust.Owners = nil },
+		"sub=SUBJECT without a *": func(c *pb.Capability) { c.Trust.Owners, c.Trust.Claims = nil, []string{"sub=a", "sub=b*"} },
+		"--app is for people":     func(c *pb.Capability) { c.Trust.App = "app" },
+		"email=ADDRESS": func(c *pb.Capability) {
+			c.Trust = &pb.Trust{Issuer: "https://a", App: "app", Claims: []string{"email=*"}}
+		},
+		"give --owner ID":             func(c *pb.Capability) { c.Trust = &pb.Trust{Issuer: "https://a", Claims: []string{"email=a@b"}} },
 		"--owner must have 1":         func(c *pb.Capability) { c.Trust.Owners = []string{""} },
 		"--branch needs --repository": func(c *pb.Capability) { c.Trust.Branch = "main" },
 		"must be exact":               func(c *pb.Capability) { c.Trust.Repository = "8*" },

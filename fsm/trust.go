@@ -31,6 +31,7 @@ func KnownTrust(t *pb.Trust) *pb.Trust {
 	}
 	return &pb.Trust{
 		Issuer: t.Issuer, Owners: sortedUnique(t.Owners), Repository: t.Repository, Branch: t.Branch, Claims: sortedUnique(t.Claims),
+		App: t.App,
 	}
 }
 
@@ -44,6 +45,7 @@ func listTrustFlags(t *pb.Trust) (flags []trustFlag) {
 		}
 	}
 	addSingle("--issuer", t.GetIssuer())
+	addSingle("--app", t.GetApp())
 	for _, owner := range t.GetOwners() {
 		flags = append(flags, trustFlag{"--owner", owner})
 	}
@@ -76,7 +78,13 @@ func ValidateTrust(c *pb.Capability) error {
 		return errors.New("only a submit capability can trust an issuer")
 	case len(c.Pools) == 0:
 		return errors.New("name the pools with --pool: otherwise these logins could use every pool, even a later one for deployments")
-	case !hasOwner && !hasExactClaim(t, "sub"):
+	case t.App != "" && (hasOwner || t.Repository != "" || t.Branch != ""):
+		return errors.New("--app is for people, and --owner, --repository and --branch are for CI")
+	case strings.HasPrefix(t.App, "weir:"):
+		return errors.New("--app must not begin with weir:, as the audiences of CI do")
+	case t.App != "" && !hasExactClaim(t, "sub") && !hasExactClaim(t, "email"):
+		return errors.New("give --claim email=ADDRESS or --claim sub=SUBJECT, without a *: otherwise everybody with an account could log in")
+	case t.App == "" && !hasOwner && !hasExactClaim(t, "sub"):
 		return errors.New("give --owner ID, or --claim sub=SUBJECT without a *: otherwise everybody with an account at the issuer could log in")
 	case t.Branch != "" && t.Repository == "":
 		return errors.New("--branch needs --repository: otherwise any member's new repository could have that branch")

@@ -110,6 +110,7 @@ func TestLogins(t *testing.T) {
 	w.checkOtherSources()
 	w.checkAdminsCommands()
 	w.checkExpiry()
+	w.checkPeople()
 }
 
 // checkExamples also checks that a branch starts from main's cache and cannot change it, and that no job gets a token.

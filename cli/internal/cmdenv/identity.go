@@ -55,7 +55,8 @@ func findIdentityToken(ctx context.Context, audience string) (string, error) {
 		return "", UsageError("this job has no identity token: give it `permissions: {id-token: write}`, or on Forgejo " +
 			"`enable-openid-connect: true`. A fork's pull request gets none, and neither does a job on Gitea")
 	}
-	return "", UsageError("there is no identity token: set %s to one for the audience %s, or to the absolute path of its file", IdentityEnv, audience)
+	return "", UsageError("there is no identity token: set %s to one for the audience %s, or to the absolute path of its file. "+
+		"People give the public line to `weir login` instead", IdentityEnv, audience)
 }
 
 func readIdentityFile(path string) (string, error) {

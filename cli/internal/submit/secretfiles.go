@@ -1,8 +1,6 @@
 package submit
 
 import (
-	"cmp"
-	"os"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
@@ -29,5 +27,6 @@ func (o *Options) listSecretFiles(e *cmdenv.Env) (files []treesync.SecretFile) {
 
 // findCapabilitySource returns the capability or the name of its file, or "" if the user has given none.
 func findCapabilitySource(e *cmdenv.Env) string {
-	return strings.TrimSpace(cmp.Or(e.Connect, os.Getenv(cmdenv.CapabilityEnv)))
+	text, _ := e.FindCapability()
+	return strings.TrimSpace(text)
 }

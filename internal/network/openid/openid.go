@@ -16,8 +16,10 @@ const MaxDocumentBytes = 1 << 20
 
 // Provider is what an issuer says about itself.
 type Provider struct {
-	Issuer  string `json:"issuer"`
-	KeysURL string `json:"jwks_uri"`
+	Issuer   string `json:"issuer"`
+	KeysURL  string `json:"jwks_uri"`
+	AuthURL  string `json:"authorization_endpoint"`
+	TokenURL string `json:"token_endpoint"`
 }
 
 // NewClient returns a client that follows no redirects. A nil transport means the default one, which

@@ -90,12 +90,14 @@ func (i *Issuer) Sign(audience string, claims Claims) string {
 	return must(jwt.Signed(signer).Claims(all).Serialize())
 }
 
-// ServeHTTP serves the discovery document and the keys.
+// ServeHTTP serves the discovery document and the keys. A test of the code flow serves /authorize and /token itself.
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/.well-known/openid-configuration":
 		i.Fetches.Add(1)
-		_ = json.NewEncoder(w).Encode(map[string]string{"issuer": i.URL, "jwks_uri": i.URL + "/keys"}) // the caller may have gone
+		_ = json.NewEncoder(w).Encode(map[string]string{ // the caller may have gone
+			"issuer": i.URL, "jwks_uri": i.URL + "/keys", "authorization_endpoint": i.URL + "/authorize", "token_endpoint": i.URL + "/token",
+		})
 	case "/keys":
 		_, _ = w.Write(i.Keys())
 	default:

@@ -189,9 +189,20 @@ func (k *issuerKeys) verifyToken(ctx context.Context, token idtoken.Token) (idto
 	if err != nil {
 		return nil, err
 	}
-	var audiences []string
-	k.Store.View(func(st *fsm.State) { audiences = []string{st.Audience()} })
-	return token.Verify(keys, audiences, time.UnixMilli(k.Store.Now()))
+	return token.Verify(keys, k.listAudiences(issuer.Url), time.UnixMilli(k.Store.Now()))
+}
+
+// listAudiences returns the cluster's audience, and then the applications in an issuer's rules.
+func (k *issuerKeys) listAudiences(url string) (audiences []string) {
+	k.Store.View(func(st *fsm.State) {
+		audiences = []string{st.Audience()}
+		for rule := range st.Rules(url) {
+			if app := rule.Trust.App; app != "" && !slices.Contains(audiences, app) {
+				audiences = append(audiences, app)
+			}
+		}
+	})
+	return audiences
 }
 
 // parseKeys parses an issuer's keys once, so that a forged token costs little.

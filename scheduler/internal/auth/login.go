@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	errLoginEnded = stateRefusal{newRefusal(reason.Unauthenticated, "the login has ended")}
+	errLoginEnded = stateRefusal{newRefusal(reason.Unauthenticated, "the login has ended (people log in again with `weir login`)")}
 
 	// errLoginMoved makes the client open its stream again, with the rights of its new rule.
 	errLoginMoved = newRefusal(reason.Busy, "the login has moved to a rule with other rights: try again")

@@ -2,12 +2,16 @@ package idtoken
 
 import (
 	"cmp"
+	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/weirbuild/weir/proto/capability"
 )
 
 // Claims are the claims of a verified token.
@@ -103,11 +107,30 @@ func (c Claims) findSystem() *system {
 // Issuer returns the claim iss.
 func (c Claims) Issuer() string { return c.text("iss") }
 
+// IsOfPerson reports whether the token is for an application of people, and not for the cluster's own audience.
+func (c Claims) IsOfPerson() bool {
+	return !strings.HasPrefix(c.text("aud"), capability.AudiencePrefix)
+}
+
+// CheckNonce refuses a person's token that was not requested for the login with this token's hash. So nobody
+// else can use it, and neither can a token that the provider has made for another purpose.
+func (c Claims) CheckNonce(tokenSHA256 []byte) error {
+	if c.IsOfPerson() && c.text("nonce") != hex.EncodeToString(tokenSHA256) {
+		return errors.New("the identity token has the wrong nonce, so it was made for another login: run weir login again")
+	}
+	return nil
+}
+
+// hasVerifiedEmail reports whether the provider has checked that the person owns the address.
+func (c Claims) hasVerifiedEmail() bool { return c.text("email_verified") == "true" }
+
 // Who describes the run or the subject, for people.
 func (c Claims) Who() string {
 	who := cmp.Or(c.text("sub"), "a token without a subject")
 	if s := c.findSystem(); s != nil {
 		who = strings.Join(s.describe(c), " ")
+	} else if c.IsOfPerson() && c.hasVerifiedEmail() {
+		who = cmp.Or(c.text("email"), who)
 	}
 	return strings.Map(func(r rune) rune { // a branch's author chooses its name
 		if unicode.IsPrint(r) {

@@ -26,12 +26,15 @@ func listRules() (rules []*fsm.Capability) {
 	add("any event", &pb.Trust{Owners: []string{"3"}, Claims: []string{"event_name=*"}})
 	add("owner", &pb.Trust{Owners: owner})
 	add("subject", &pb.Trust{Claims: []string{"sub=builder", "sub=repo:acme/app:ref:refs/heads/main"}})
+	add("ada", &pb.Trust{App: "app", Claims: []string{"email=ada@example.org"}})
+	add("other app", &pb.Trust{App: "other", Claims: []string{"sub=bob"}})
 	return rules
 }
 
 func TestNarrowestRuleWins(t *testing.T) {
 	i := issuertest.New(issuerURL)
 	hub, lab, kite := issuertest.GitHub("main"), issuertest.GitLab("main"), issuertest.Buildkite("main")
+	ada := issuertest.Claims{"aud": "app", "sub": "1", "email": "ada@example.org", "email_verified": true}
 	other := hub.With("repository_id", "9")
 	for _, c := range []struct {
 		name   string
@@ -78,6 +81,14 @@ func TestNarrowestRuleWins(t *testing.T) {
 		{"Buildkite reused name", kite.With("pipeline_id", "9"), "owner"},
 		{"Buildkite another owner", kite.With("organization_id", "666"), ""},
 
+		{"person", ada, "ada"},
+		{"unverified address", ada.With("email_verified", false), ""},
+		{"address of unknown state", ada.With("email_verified", nil), ""},
+		{"person with the cluster's audience", ada.With("aud", audience), ""},
+		{"person with a subject for CI", ada.With("sub", "builder", "email", nil), ""},
+		{"subject of another app", ada.With("sub", "bob", "email", nil), ""},
+		{"job with the app's audience", lab.With("aud", "app", "email", "ada@example.org", "email_verified", true), ""},
+
 		{"subject", issuertest.Claims{"sub": "builder"}, "subject"},
 		{"another subject", issuertest.Claims{"sub": "builder2", "repository_owner_id": "4711"}, ""},
 	} {
@@ -95,14 +106,14 @@ func TestNarrowestRuleWins(t *testing.T) {
 
 func TestRefusalNamesRuleOnlyToItsOwner(t *testing.T) {
 	rules := []*fsm.Capability{listRules()[0], listRules()[7]}
-	hub := issuertest.GitHub("x").With("iss", issuerURL)
+	hub := issuertest.GitHub("x").With("iss", issuerURL, "aud", audience)
 	for _, c := range []struct {
 		claims issuertest.Claims
 		want   string
 	}{
 		{hub, `repository_id="815". The closest rule is main, but ref="refs/heads/x" event_name="push" does not fit its --branch. An admin`},
 		{hub.With("repository_owner_id", "666"), `repository_owner_id="666" repository_id="815". An admin`},
-		{issuertest.Claims{"iss": issuerURL, "sub": "stranger"}, `sub="stranger". An admin`},
+		{issuertest.Claims{"iss": issuerURL, "aud": audience, "sub": "stranger"}, `sub="stranger". An admin`},
 	} {
 		if _, err := Claims(c.claims).ChooseRule(rules); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("got %v, want %s", err, c.want)
@@ -112,7 +123,7 @@ func TestRefusalNamesRuleOnlyToItsOwner(t *testing.T) {
 
 // Whatever an issuer signs, the description and a refusal are single lines.
 func FuzzClaims(f *testing.F) {
-	f.Add(`{"iss": "https://issuer.test", "repository_owner": 1, "repository_owner_id": 4711, "ref": "a\n\u001b"}`)
+	f.Add(`{"iss": "https://issuer.test", "aud": "weir:x", "repository_owner": 1, "repository_owner_id": 4711, "ref": "a\n\u001b"}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var claims Claims
 		if json.Unmarshal([]byte(text), &claims) != nil {

@@ -30,7 +30,7 @@ func verify(i *issuertest.Issuer, text string) (Claims, error) {
 	if err != nil {
 		return nil, err
 	}
-	return token.Verify(keys, []string{audience}, time.Now())
+	return token.Verify(keys, []string{audience, "app"}, time.Now())
 }
 
 func TestUnsoundTokensAreRefused(t *testing.T) {

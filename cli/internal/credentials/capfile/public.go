@@ -2,6 +2,7 @@ package capfile
 
 import (
 	"context"
+	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
@@ -10,6 +11,7 @@ import (
 )
 
 // FetchPublicLine returns the cluster's public line, without the ids of pool keys. cl is an admin's client.
+// For people, the line names the application of the newest rule that has one.
 func FetchPublicLine(ctx context.Context, cl *client.Client) (line capability.Capability, err error) {
 	list, err := cl.Admin().ListCapabilities(ctx, &pb.ListCapabilitiesRequest{})
 	if err != nil {
@@ -26,7 +28,23 @@ func FetchPublicLine(ctx context.Context, cl *client.Client) (line capability.Ca
 	if err != nil {
 		return line, err
 	}
-	return capability.NewPublic(list.Audience, listAddresses(members), pins)
+	if line, err = capability.NewPublic(list.Audience, listAddresses(members), pins); err != nil {
+		return line, err
+	}
+	for _, c := range slices.Backward(list.Capabilities) {
+		if c.Trust.GetApp() != "" {
+			return nameProvider(line, c.Trust)
+		}
+	}
+	return line, nil
+}
+
+func nameProvider(line capability.Capability, trust *pb.Trust) (capability.Capability, error) {
+	line, err := line.With(capability.ParamIssuer, trust.Issuer)
+	if err != nil {
+		return line, err
+	}
+	return line.With(capability.ParamApp, trust.App)
 }
 
 // refreshPublicLine returns a public line with the cluster's current addresses and CAs. The line itself opens
