@@ -22,9 +22,6 @@ func hasFactsOfCIRun(o *pb.Outcome) bool {
 	return o.GetChangedSources() != nil || len(o.GetUnchangedCaches()) > 0 || o.GetStepChanges() != nil
 }
 
-// StepChangesLevel is the feature level from which a CI step can store its changes beside its artifacts.
-const StepChangesLevel = 23
-
 func copyStepChanges(reported *pb.StepChanges) *pb.StepChanges {
 	if reported == nil {
 		return nil
