@@ -156,7 +156,7 @@ func (w *loginWorld) checkOtherSources() {
 	w.require(w.runWith([]string{"WEIR_ID_TOKEN=" + other}, "pool", "list"), 4, `The closest rule is cap-5, but repository_id="9"`)
 	w.require(w.runWith([]string{"GITHUB_ACTIONS=true"}, "pool", "list"), 2, "id-token: write")
 	forCloud := strings.Replace(w.line, "aud=weir", "aud=cloud", 1)
-	w.require(w.runWith(nil, "pool", "list", "--connect", forCloud), 2, "does not begin with weir:")
+	w.require(w.runWith(nil, "pool", "list", "--connect", forCloud), 2, `does not begin with "weir:"`)
 }
 
 func (w *loginWorld) checkAdminsCommands() {

@@ -29,6 +29,9 @@ func CopyExcept(from, to string, skip func(path string) bool, note func(path, co
 	return nil
 }
 
+// CopyDirAttributes gives the directory to the owner, mode and time of from.
+func CopyDirAttributes(from, to string) error { return copyAttributes(from, to) }
+
 func copyDir(from, to, dir string, skip func(path string) bool, note func(path, copied string) error) error {
 	entries, err := os.ReadDir(filepath.Join(from, dir))
 	if err != nil {
