@@ -32,7 +32,7 @@ func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error)
 		write func(context.Context, io.Writer) error
 	}{
 		{"configuration.yaml", s.writeConfiguration}, {"log.txt", s.writeLog}, {"metrics.txt", s.writeMetrics},
-		{"goroutines.txt", func(_ context.Context, w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }},
+		{"goroutines.txt", writeProfile("goroutine")}, {"leaked-goroutines.txt", writeProfile("goroutineleak")},
 	} {
 		var b bytes.Buffer
 		if err := f.write(ctx, &b); err != nil {
@@ -46,6 +46,11 @@ func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error)
 		}
 	}
 	return nil
+}
+
+// writeProfile returns a function that writes one of Go's profiles as text.
+func writeProfile(name string) func(context.Context, io.Writer) error {
+	return func(_ context.Context, w io.Writer) error { return pprof.Lookup(name).WriteTo(w, 1) }
 }
 
 // writeConfiguration writes all settings in the format of a configuration file.

@@ -49,13 +49,14 @@ func testSupport(w *world) {
 		w.t.Error(secret)
 	}
 	for name, part := range map[string]string{
-		"summary.txt":                              "Missing: node " + dead.Name,
-		"status.txt":                               "no answer",
-		"pools.json":                               "use wt1_HIDDEN",
-		"workers.json":                             "{",
-		"nodes/" + leader.Name + "/log.txt":        "leading",
-		"nodes/" + leader.Name + "/metrics.txt":    "weir_raft_term",
-		"nodes/" + leader.Name + "/goroutines.txt": "raft",
+		"summary.txt":                                        "Missing: node " + dead.Name,
+		"status.txt":                                         "no answer",
+		"pools.json":                                         "use wt1_HIDDEN",
+		"workers.json":                                       "{",
+		"nodes/" + leader.Name + "/log.txt":                  "leading",
+		"nodes/" + leader.Name + "/metrics.txt":              "weir_raft_term",
+		"nodes/" + leader.Name + "/goroutines.txt":           "raft",
+		"nodes/" + leader.Name + "/leaked-goroutines.txt":    "goroutineleak profile: total 0\n",
 		"nodes/" + followers[1].Name + "/configuration.yaml": "data-dir: " + followers[1].DataDir(),
 	} {
 		if !strings.Contains(files[name], part) {
