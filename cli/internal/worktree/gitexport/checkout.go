@@ -14,7 +14,9 @@ import (
 // DescribeCheckout returns the commit and repository of a directory, or nil if git knows no commit
 // there. A part of a working tree counts as modified. It does not search for untracked files, which would take
 // most of the time: an upload has found them anyway, and its CompleteCheckout counts them.
-func DescribeCheckout(ctx context.Context, dir string) *pb.Checkout {
+//
+// suspect is the file that is most likely to have been edited, or "". If it has, git need not look at the others.
+func DescribeCheckout(ctx context.Context, dir, suspect string) *pb.Checkout {
 	out, err := gitcmd.Run(ctx, dir, nil, "rev-parse", "HEAD", "--show-prefix")
 	if err != nil {
 		return nil
@@ -22,12 +24,24 @@ func DescribeCheckout(ctx context.Context, dir string) *pb.Checkout {
 	commit, prefix, _ := strings.Cut(strings.TrimSpace(out), "\n")
 	origins, _ := gitcmd.Run(ctx, dir, nil, "config", "--get-all", "remote.origin.url") // fails without an origin
 	origin, _, _ := strings.Cut(origins, "\n")
-	return &pb.Checkout{Repository: gitaddress.RemoveLogin(origin), Commit: commit, Modified: prefix != "" || !isClean(ctx, dir)}
+	isModified := prefix != "" || (suspect != "" && isEdited(ctx, dir, suspect)) || !isClean(ctx, dir)
+	return &pb.Checkout{Repository: gitaddress.RemoveLogin(origin), Commit: commit, Modified: isModified}
+}
+
+func isEdited(ctx context.Context, dir, name string) bool {
+	out, err := readStatus(ctx, dir, ":(literal)"+name)
+	return err == nil && out != ""
+}
+
+// readStatus returns what git status says of the tracked files that match a pathspec, or of all if there is none.
+func readStatus(ctx context.Context, dir string, pathspecs ...string) (string, error) {
+	args := []string{"status", "--porcelain", "--untracked-files=no", "--ignore-submodules=none", "--no-renames", "--"}
+	return gitcmd.Run(ctx, dir, nil, append(args, pathspecs...)...)
 }
 
 // isClean reports whether git status shows no change of a tracked file, whatever the user has told it to hide.
 func isClean(ctx context.Context, dir string) bool {
-	out, err := gitcmd.Run(ctx, dir, nil, "status", "--porcelain", "--untracked-files=no", "--ignore-submodules=none", "--no-renames")
+	out, err := readStatus(ctx, dir)
 	return err == nil && out == "" && !hasHiddenEdit(ctx, dir)
 }
 

@@ -31,12 +31,25 @@ func TestUploadCompletesCheckoutWithUntrackedFiles(t *testing.T) {
 		"cp in/a .git/a; echo x >in/a; cp .git/a in/a": false,
 	}, newFile, nested) {
 		dir := f.checkOut("git clone $URL .; " + script)
-		checkout := gitexport.DescribeCheckout(t.Context(), dir)
+		checkout := gitexport.DescribeCheckout(t.Context(), dir, "")
 		sent, err := upload.Send(t.Context(), store, upload.Options{Dir: dir, EmptyDirs: true})
 		testenv.Must(t, err)
 		sent.CompleteCheckout(checkout)
 		if checkout.Modified != want {
 			t.Errorf("%q: modified is %v, want %v", script, checkout.Modified, want)
+		}
+	}
+}
+
+func TestSuspectDoesNotChangeTheDescription(t *testing.T) {
+	uploadtest.NewStore(t) // hides the user's configuration
+	f := newForge(t)
+	for script, want := range map[string]bool{"touch in/a": false, "echo x >in/a": true} {
+		dir := f.checkOut("git clone $URL .; " + script)
+		for _, suspect := range []string{"in/a", "missing", ":(bad)*"} {
+			if got := gitexport.DescribeCheckout(t.Context(), dir, suspect).Modified; got != want {
+				t.Errorf("%s, with the suspect %s: modified is %v, want %v", script, suspect, got, want)
+			}
 		}
 	}
 }
@@ -59,7 +72,7 @@ func TestCheckoutSeesEditsThatGitStatusHides(t *testing.T) {
 		"git config core.autocrlf true; rm in/a; git checkout .; " + assume: false,
 		"git config core.ignoreStat true; " + assume + "echo x >in/a":       true,
 	}, skip, assume+"echo in 4 >in/a") {
-		if got := gitexport.DescribeCheckout(t.Context(), f.checkOut("git clone $URL .; "+script)).Modified; got != want {
+		if got := gitexport.DescribeCheckout(t.Context(), f.checkOut("git clone $URL .; "+script), "in/a").Modified; got != want {
 			t.Errorf("%s: modified is %v, want %v", script, got, want)
 		}
 	}
