@@ -120,6 +120,14 @@ func TestScenarioTransferCandidateIsDemoted(t *testing.T) {
 		winner, resume := s.loseTransferElection(leader, candidate)
 		s.mustOperate(demote, candidate)
 		resume()
+		s.await("no demotion", 10*time.Second, func() string {
+			for _, member := range candidate.node().Members() {
+				if member.ID == candidate.node().ID() && member.Voter {
+					return "the candidate lacks the entry that demotes it"
+				}
+			}
+			return ""
+		})
 		s.begin("power", winner)
 		voters := hostsOf(s.machinesExcept(candidate))
 		s.disturb("cut the voters apart", &filter{matches: between(voters, voters), drops: true})
