@@ -270,6 +270,9 @@ func (b *builder) finishState() (*State, error) {
 			return nil, err
 		}
 	}
+	if newest, _, ok := b.s.audit.records.max(); ok && newest != b.s.audit.last {
+		return nil, fmt.Errorf("the audit log ends with change %d, but the newest is %d", newest, b.s.audit.last)
+	}
 	if err := b.s.checkIssuers(); err != nil {
 		return nil, err
 	}
