@@ -15,16 +15,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// tellFailovers runs a scenario that repeats a failover a few times, and as a release test 30 times.
-func tellFailovers(t *testing.T, cluster settings, few int, scenario func(s *stage, failovers int)) {
+// tellFailovers runs a scenario that repeats a fault.
+func tellFailovers(t *testing.T, cluster settings, scenario func(*stage)) {
 	cluster.trailingLogs = 10_000 // a node that returns needs no snapshot
-	t.Run("few", func(t *testing.T) {
-		tell(t, cluster, func(s *stage) { scenario(s, few) })
-	})
-	t.Run("many", func(t *testing.T) {
-		testenv.ReleaseOnly(t)
-		tell(t, cluster, func(s *stage) { scenario(s, 30) })
-	})
+	tell(t, cluster, scenario)
+}
+
+// Other runs repeat each of these faults only a few times.
+func TestScenarioThirtyRoundsOfEachFailover(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	for name, tellOfFault := range map[string]func(*testing.T, int){
+		"silent": tellOfSilentLeader, "distant": tellOfDistantSilentLeader, "timer": tellOfRaftTimerInGrace,
+		"new": tellOfKilledNewLeader, "loser": tellOfLastElectionsLoser, "stalls": tellOfStalls,
+	} {
+		t.Run(name, func(t *testing.T) { tellOfFault(t, 30) })
+	}
 }
 
 // timeFailover strikes the leader, and returns the time until the next one has committed. It then ends the fault.
@@ -51,7 +56,11 @@ func (s *stage) timePowerCut() time.Duration {
 }
 
 func TestScenarioSilentLeaderIsReplacedEarly(t *testing.T) {
-	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), 5, func(s *stage, failovers int) {
+	tellOfSilentLeader(t, 5)
+}
+
+func tellOfSilentLeader(t *testing.T, failovers int) {
+	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), func(s *stage) {
 		for range failovers {
 			s.require(s.timePowerCut() <= s.beats(1.1), "the failover took over 1.1 heartbeat timeouts")
 		}
@@ -59,7 +68,11 @@ func TestScenarioSilentLeaderIsReplacedEarly(t *testing.T) {
 }
 
 func TestScenarioDistantSilentLeaderIsReplacedEarly(t *testing.T) {
-	tellFailovers(t, atRoundTrip(threeNodes(), 100*time.Millisecond), 11, func(s *stage, failovers int) {
+	tellOfDistantSilentLeader(t, 11)
+}
+
+func tellOfDistantSilentLeader(t *testing.T, failovers int) {
+	tellFailovers(t, atRoundTrip(threeNodes(), 100*time.Millisecond), func(s *stage) {
 		var took []time.Duration
 		for range failovers {
 			took = append(took, s.timePowerCut())
@@ -72,7 +85,11 @@ func TestScenarioDistantSilentLeaderIsReplacedEarly(t *testing.T) {
 // One follower stops hearing the leader before the other, so its Raft timer often ends during the other's grace.
 // It must win at the end of that grace nevertheless, or let the other win.
 func TestScenarioRaftTimerEndsDuringGrace(t *testing.T) {
-	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), 16, func(s *stage, failovers int) {
+	tellOfRaftTimerInGrace(t, 16)
+}
+
+func tellOfRaftTimerInGrace(t *testing.T, failovers int) {
+	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), func(s *stage) {
 		for range failovers {
 			leader, a, b := s.roles()
 			s.propose(leader, 0) // both followers hear the leader now
@@ -91,10 +108,14 @@ func TestScenarioRaftTimerEndsDuringGrace(t *testing.T) {
 
 // The winner of an early election is killed while the others still remember its pre-vote.
 func TestScenarioNewLeaderIsReplacedEarly(t *testing.T) {
+	tellOfKilledNewLeader(t, 3)
+}
+
+func tellOfKilledNewLeader(t *testing.T, failovers int) {
 	isUnready := func(m *machine) bool { return m.node() == nil || !m.node().Status().Ready }
 	for _, cluster := range []settings{threeNodes(), fiveNodes()} {
 		t.Run(fmt.Sprint(cluster.nodes), func(t *testing.T) {
-			tellFailovers(t, atRoundTrip(cluster, time.Millisecond), 3, func(s *stage, failovers int) {
+			tellFailovers(t, atRoundTrip(cluster, time.Millisecond), func(s *stage) {
 				for range failovers {
 					s.makeLeader(pick(s.noise, s.machines...))
 					leader, _, _ := s.roles()
@@ -119,7 +140,11 @@ func (s *stage) sleepUntil(what string, isTrue func() bool) {
 // Two followers stand at once, because they cannot hear each other. The loser may still be a candidate, and the better
 // one, when the winner is killed. The others must not yield to it.
 func TestScenarioLoserOfLastElectionMakesNobodyYield(t *testing.T) {
-	tellFailovers(t, atRoundTrip(fiveNodes(), time.Millisecond), 1, func(s *stage, failovers int) {
+	tellOfLastElectionsLoser(t, 1)
+}
+
+func tellOfLastElectionsLoser(t *testing.T, failovers int) {
+	tellFailovers(t, atRoundTrip(fiveNodes(), time.Millisecond), func(s *stage) {
 		for range failovers {
 			leader, _, _ := s.roles()
 			followers := s.machinesExcept(leader)
@@ -141,7 +166,11 @@ func TestScenarioLoserOfLastElectionMakesNobodyYield(t *testing.T) {
 }
 
 func TestScenarioStallsCauseNoElection(t *testing.T) {
-	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), 3, func(s *stage, rounds int) {
+	tellOfStalls(t, 3)
+}
+
+func tellOfStalls(t *testing.T, rounds int) {
+	tellFailovers(t, atRoundTrip(threeNodes(), time.Millisecond), func(s *stage) {
 		leader, a, b := s.roles()
 		term := leader.node().Status().Term
 		stall := func(m *machine, timeouts float64) {
