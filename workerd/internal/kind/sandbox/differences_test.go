@@ -61,7 +61,7 @@ func TestManualListsTheDifferences(t *testing.T) {
 		want += fmt.Sprintf("| `%s` | %s | %s |\n", strings.ReplaceAll(d.probes, " ", "`, `"), strings.Join(d.places, ", "), d.reason)
 	}
 	manual, err := os.ReadFile("../../../../docs/containers.md")
-	if err != nil || !strings.Contains(string(manual), "\n\n"+want+"\n") {
+	if err != nil || !strings.Contains(string(manual)+"\n", "\n\n"+want+"\n") {
 		t.Errorf("docs/containers.md (%v) does not have this table:\n%s", err, want)
 	}
 }

@@ -97,5 +97,5 @@ func TestStepsInContainersFillTheirCaches(t *testing.T) {
 	w.Run(step("one", 2, second)).Want(files.Succeeded, "")
 	w.Run(step("one", 3, first)).Want(files.Succeeded, "", "has x x x.")
 	w.Run(step("two", 1, first)).Want(files.Succeeded, "", "has x x.", "0 of 1 source files count as changed")
-	w.Run(step("lost", 2, second)).Want(files.Failed, "the command did not start", "lacks the files of the earlier steps")
+	w.Run(step("lost", 2, second)).Want(files.Failed, "", "the command did not start", "lacks the files of the earlier steps")
 }
