@@ -34,7 +34,8 @@ chmod 750 out/data; chmod 640 out/origin; ln -s data out/link
 // linesAboutFiles matches the lines that a worker adds to the log of a build with artifacts or
 // caches. During an outage they include a line for each node, and advice.
 var linesAboutFiles = regexp.MustCompile(
-	`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |the cluster's file store is unavailable: |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
+	`(?m)^(Unpacked |Stored the artifacts: |The artifacts are not stored yet: |Waiting for the cluster to |` +
+		`the cluster's file store is unavailable: |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
 
 var numberLine = func() string {
 	var line strings.Builder
