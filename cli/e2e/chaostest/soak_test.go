@@ -22,6 +22,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/testenv/issuertest"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -49,12 +50,16 @@ const (
 	branchReserve = 4 << 30 // the free space below which a worker keeps no copies of branches
 
 	// lockDir is shared by all host jobs. The test's own directory is not, since each job has its own /tmp.
-	lockDir = "/mnt"
+	lockDir    = "/mnt"
+	deployLock = lockDir + "/deploy"
 
 	buildKitDiskBytes = 440 << 20 // an hour's Dockerfiles write more, so they fail unless the worker prunes
 )
 
 var specWorkers = []string{agedWorker, killedWorker}
+
+// teamsUIDs has the workers with --teams. They run on one kernel, so each needs its own user ids.
+var teamsUIDs = map[string]string{killedWorker: "70000-70999", newWorker: "71000-71999"}
 
 // soakDiskBytes leaves each host less above its reserve than a few bursts write.
 var soakDiskBytes = map[string]int64{
@@ -83,6 +88,9 @@ type soak struct {
 	firstChanges          map[string]*pb.GitContext // by repository
 	busybox               v1.Image
 
+	issuer     *issuertest.Issuer // of the CI jobs that log in
+	publicLine string
+
 	injecting   sync.Mutex   // held while a fault replaces processes
 	isInjecting atomic.Bool  // set from a fault's start until the cluster has recovered
 	repairs     atomic.Int64 // how many faults have ended
@@ -108,6 +116,7 @@ func runSoak(t *testing.T) {
 	lanes.Go(func() { repeatEvery(running, time.Minute, func(int) { s.ageKeptUploads() }) })
 	s.startLanes(running, &lanes)
 	s.injectFaults(running)
+	s.checkLeaks()
 }
 
 // repeatEvery calls run with 0, 1, 2 and so on, at most once in each interval, until ctx ends.
@@ -124,9 +133,10 @@ func startSoak(t *testing.T) *soak {
 	w.makeSoakDisks(c.Dir)
 	w.Must(syscall.Mount("weir", lockDir, "tmpfs", 0, "mode=1777"))
 	t.Cleanup(func() { w.Must(syscall.Unmount(lockDir, syscall.MNT_DETACH)) })
+	w.runShell("install -m 666 /dev/null %s", deployLock) // for jobs of different users
 	c.Flags = []string{"--snapshot-entries", "2000", "--log-budget", "256MiB", "--files-budget", "64MiB"}
 	w.startNodes(c)
-	s := &soak{world: w, ledger: newLedger(w)}
+	s := &soak{world: w, ledger: newLedger(w), issuer: issuertest.New("https://issuer.test")}
 	s.startOutside()
 	w.startBuildKitOnSmallDisk()
 	limits := fmt.Sprint(" --keep-for 20m --keep-files-for 5m --max-stored-per-client 16MiB --lease-ttl ", soakLeaseTTL)
@@ -138,6 +148,7 @@ func startSoak(t *testing.T) *soak {
 	s.ci, err = client.New(card, client.Options{RetryFor: testTimeout})
 	w.Must(err)
 	t.Cleanup(func() { s.ci.Close() })
+	s.trustIssuer()
 	for _, name := range append(slices.Clone(workers), narrowWorker) {
 		s.giveHostKey(name)
 		w.startWorker(name)
@@ -212,7 +223,10 @@ func (w *world) startSoakWorker(name string) {
 	by := w.machineCommand(name)
 	if *hasReleasedWorkers {
 		by = append(by, "sh", "-c", "exec '"+releasedProgram()+`' "$@"`) // This build's program becomes $0.
-	} else { // The last release lends its key without being told, and refuses '*'.
+	}
+	if uids, ok := teamsUIDs[name]; ok {
+		flags = append(flags, "--teams", "--job-uids", uids, "--git-credentials-for", "ci")
+	} else {
 		flags = append(flags, "--git-credentials-for", "*")
 	}
 	process, err := w.StartWorkerBy(by, name, w.Path(capFile), flags...)
@@ -283,5 +297,6 @@ func (s *soak) injectFaults(running context.Context) {
 		s.repairs.Add(1)
 		s.isInjecting.Store(false)
 		s.injecting.Unlock()
+		s.checkLeaks() // before the next fault replaces a node's process
 	}
 }

@@ -42,7 +42,7 @@ func (s *soak) runCIJob(b *soakBuild, round int) {
 }
 
 func (s *soak) prepareRunner(b *soakBuild, round int) *ciJob {
-	runner := s.Path("runner")
+	runner := s.Path("runner-" + b.kind)
 	j := &ciJob{soak: s, checkout: filepath.Join(runner, "app"), outputs: filepath.Join(runner, "outputs")}
 	event := "pull_request"
 	j.ref = fmt.Sprintf("refs/pull/%d/merge", round/2)

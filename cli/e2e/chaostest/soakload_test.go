@@ -49,6 +49,9 @@ func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	startLane("386", 15*time.Second, func(b *soakBuild, _ int) { s.runNarrowBuild(b) })
 	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b) })
 	startLane("ci", 12*time.Second, s.runCIJob)
+	if !*hasReleasedWorkers { // They take no steps of weir exec.
+		startLane("ci-in-workspace", 30*time.Second, s.runWorkspaceJob)
+	}
 	startLane("moved-tag", 20*time.Second, s.runOnMovedTag)
 	lanes.Go(func() { repeatEvery(running, unfetchableInterval, func(int) { s.runUnfetchableJob() }) })
 	for _, worker := range workers {
@@ -162,7 +165,7 @@ func (s *soak) runDockerfile(b *soakBuild) {
 // runDeployment runs a job with a key. The kernel holds its lock for as long as any of its processes lives.
 func (s *soak) runDeployment(b *soakBuild, worker string) {
 	script := fmt.Sprintf("exec 9>%s; flock -n 9 || busybox wget -qO- %s/overlaps/%s; %s",
-		lockDir+"/deploy", outsideURL, b.name, b.finishScript("deployed", "deployed"))
+		deployLock, outsideURL, b.name, b.finishScript("deployed", "deployed"))
 	spec := &pb.JobSpec{
 		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", script}}},
 		Labels: []*pb.Label{{Name: "host", Value: worker}}, Artifacts: []string{"out"},

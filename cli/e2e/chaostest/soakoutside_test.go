@@ -43,6 +43,7 @@ func (s *soak) startOutside() {
 	mux := http.NewServeMux()
 	mux.Handle("/library/", weirtest.GitHandler(s.t, s.Path("git")))
 	mux.HandleFunc("/token", s.serveToken)
+	mux.HandleFunc("/identity", s.serveIdentityToken)
 	mux.HandleFunc("/archive/{build}", s.ledger.serveArchive)
 	mux.HandleFunc("/locks/{build}", s.ledger.serveLock)
 	mux.HandleFunc("/runs/{build}", s.ledger.serveRun)

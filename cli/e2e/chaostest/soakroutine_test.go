@@ -90,9 +90,13 @@ func (s *soak) addWorkerWithoutHostKey(injection) {
 	delete(s.workers, newWorker)
 }
 
+// wipesOf returns the name of a count in the ledger.
+func wipesOf(worker string) string { return "wipes of " + worker }
+
 // drainAndWipe destroys a worker at the moment when the manual allows it.
 func (s *soak) drainAndWipe(worker string) {
 	s.runWeirUntilDone("worker drain p " + worker)
+	s.ledger.addCount(wipesOf(worker), 1)
 	s.workers[worker].Kill()
 	s.runShell(`findmnt -rno TARGET -R '%[1]s' | tail -n +2 | xargs -r umount; find '%[1]s' -mindepth 1 -delete`, s.disks[worker].dir)
 	s.ledger.forgetDownloads(worker)

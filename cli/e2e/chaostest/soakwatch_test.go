@@ -4,7 +4,9 @@ package chaostest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -12,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// These checks find needless elections, blame and waits. They ask only the cluster, because a worker
+// These checks find needless elections, blame, waits and leaks. They ask only the cluster, because a worker
 // that believes itself ready gets no job while the leader disagrees.
 
 const (
@@ -48,6 +50,39 @@ func (s *soak) forbidElections(inject func(injection)) func(injection) {
 		if after := s.readLeadership(); after.term != before.term {
 			s.fail("%s the fault of a worker has caused an election: %v has followed %v; see that leader's log from %s on",
 				formatNow(), after, before, begun.Format(time.TimeOnly))
+		}
+	}
+}
+
+// checkLeaks fails if a node has a goroutine that nothing can wake any more.
+func (s *soak) checkLeaks() {
+	for _, n := range s.Nodes {
+		var profile string
+		s.waitFor(func() (err error) {
+			profile, err = s.readDiagnosticFile(n.Name, "leaked-goroutines.txt")
+			return err
+		})
+		if !strings.HasPrefix(profile, "goroutineleak profile: total 0\n") {
+			s.fail("%s %s has leaked goroutines:\n%s", formatNow(), n.Name, profile)
+		}
+	}
+}
+
+func (s *soak) readDiagnosticFile(node, name string) (string, error) {
+	files, err := s.direct[node].Members().Diagnose(s.t.Context(), &pb.DiagnoseRequest{})
+	if err != nil {
+		return "", err
+	}
+	var text strings.Builder
+	for {
+		part, err := files.Recv()
+		if errors.Is(err, io.EOF) {
+			return text.String(), nil
+		} else if err != nil {
+			return "", err
+		}
+		if part.File == name {
+			text.Write(part.Data)
 		}
 	}
 }
