@@ -130,7 +130,9 @@ func (l *clusterLevel) runClient(j *job) {
 	if err != nil {
 		w.abort("watch-fails", "job %v: %v", id, err)
 	}
-	if again, err := l.submitter.Submit(ctx, j.request); err != nil || again.Job != reply.Job {
+	again, err := l.submitter.Submit(ctx, j.request)
+	isKeyForgotten := err != nil && time.Now().UnixMilli()-j.request.Key.CreatedMs > fsm.KeyWindow
+	if !isKeyForgotten && (err != nil || again.Job != reply.Job) {
 		w.report("not-idempotent", "the request of job %v, repeated, gets %v, %v", id, again, err)
 	}
 	w.after(0, func() { j.result = result })
