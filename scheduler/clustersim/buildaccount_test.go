@@ -56,6 +56,12 @@ func (b build) isKnownAtGrantOf(next *fsm.Attempt) bool {
 	return next.Worker == b.on.host.name && !b.announced.IsZero() && time.UnixMilli(next.Started).Add(time.Second).After(b.announced)
 }
 
+// mayBeEvictedAfterHello reports whether an operator may have evicted a build's attempt after the hello that announced
+// its exit. The cluster waits for a report only if the lease is over by then.
+func (b build) mayBeEvictedAfterHello(a *fsm.Attempt) bool {
+	return a.Outcome.Kind == pb.OutcomeKind_OUTCOME_EVICTED && time.UnixMilli(a.Ended).Add(time.Second).After(b.announced)
+}
+
 // listRunningBuilds returns copies of the builds that still run.
 func (a *buildAccount) listRunningBuilds() (running []build) {
 	a.mu.Lock()

@@ -287,7 +287,7 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 			l.w.report("exit-lost", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && a.Late == nil && (a != stored.Last() || stored.Outcome.Kind != known.Kind):
 			l.w.report("exit-ignored", "job %v has %v, although attempt %d had %v", stored.ID, stored.Outcome, a.No, known.Kind)
-		case a.Late != nil && isExit && a != stored.Last() && b.isKnownAtGrantOf(&stored.Attempts[i+1]):
+		case a.Late != nil && isExit && a != stored.Last() && b.isKnownAtGrantOf(&stored.Attempts[i+1]) && !b.mayBeEvictedAfterHello(a):
 			l.w.report("exit-ignored", "job %v runs again on %s, which had the result of attempt %d", stored.ID, a.Worker, a.No)
 		case a.Late != nil && a == stored.Last() && !endedWithoutResult(stored):
 			l.w.report("exit-ignored", "job %v has %v, and a late result of its last attempt", stored.ID, stored.Outcome)
