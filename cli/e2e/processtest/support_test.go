@@ -56,7 +56,7 @@ func testSupport(w *world) {
 		"nodes/" + leader.Name + "/log.txt":                  "leading",
 		"nodes/" + leader.Name + "/metrics.txt":              "weir_raft_term",
 		"nodes/" + leader.Name + "/goroutines.txt":           "raft",
-		"nodes/" + leader.Name + "/leaked-goroutines.txt":    "goroutineleak profile: total",
+		"nodes/" + leader.Name + "/leaked-goroutines.txt":    "goroutineleak profile: total 0\n",
 		"nodes/" + followers[1].Name + "/configuration.yaml": "data-dir: " + followers[1].DataDir(),
 	} {
 		if !strings.Contains(files[name], part) {
