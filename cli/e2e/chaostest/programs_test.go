@@ -19,28 +19,50 @@ const releasedName = "weir-released"
 
 // buildPrograms puts the binaries that a run needs into a directory.
 func buildPrograms(dir string) error {
+	if hasMoreFaults() || *hasReleasedWorkers {
+		if err := copyRelease(dir); err != nil {
+			return err
+		}
+	}
+	var overlay string
+	var err error
+	switch {
+	case hasMoreFaults():
+		overlay, err = writeClockOverlay(dir)
+	case isSoak():
+		overlay, err = writeWorkspaceOverlay(dir)
+	case isAcrossSites():
+		overlay, err = writeShortLogOverlay(dir)
+	}
+	if err != nil {
+		return err
+	}
 	var flags []string
-	if hasMoreFaults() {
-		if err := copyRelease(dir); err != nil {
-			return err
-		}
-		overlay, err := writeClockOverlay(dir)
-		if err != nil {
-			return err
-		}
-		flags = []string{"-overlay", overlay}
-	} else if *hasReleasedWorkers {
-		if err := copyRelease(dir); err != nil {
-			return err
-		}
-	} else if isAcrossSites() && !isSoak() {
-		overlay, err := writeShortLogOverlay(dir)
-		if err != nil {
-			return err
-		}
+	if overlay != "" {
 		flags = []string{"-overlay", overlay}
 	}
 	return weirtest.Build(filepath.Join(dir, "weir"), weirtest.BuildOptions{Flags: flags})
+}
+
+// writeOverlay returns a file for go build -overlay that replaces a text in one of weir's source files.
+func writeOverlay(dir, file, text, replacement string) (string, error) {
+	path, err := filepath.Abs("../../../" + file)
+	if err != nil {
+		return "", err
+	}
+	source, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	before, after, ok := strings.Cut(string(source), text)
+	if !ok {
+		return "", fmt.Errorf("%s has no %q: adapt the overlay", path, text)
+	}
+	changed := filepath.Join(dir, filepath.Base(file))
+	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {path: changed}})
+	return dir + "/overlay.json", errors.Join(err,
+		os.WriteFile(changed, []byte(before+replacement+after), 0o644),
+		os.WriteFile(dir+"/overlay.json", overlay, 0o644))
 }
 
 func copyRelease(dir string) error {

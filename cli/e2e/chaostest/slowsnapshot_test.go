@@ -6,12 +6,8 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
@@ -31,23 +27,8 @@ const (
 // trailingEntries log entries before a snapshot. With the usual number, it would take a quarter of
 // an hour for a node to fall far enough behind to need a snapshot.
 func writeShortLogOverlay(dir string) (string, error) {
-	path, err := filepath.Abs("../../../raftnode/config.go")
-	if err != nil {
-		return "", err
-	}
-	source, err := os.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
 	const setting = "cmp.Or(c.TrailingLogs, "
-	before, after, ok := strings.Cut(string(source), setting)
-	if !ok {
-		return "", fmt.Errorf("%s has no %q: adapt writeShortLogOverlay", path, setting)
-	}
-	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {path: dir + "/config.go"}})
-	return dir + "/overlay.json", errors.Join(err,
-		os.WriteFile(dir+"/config.go", fmt.Append(nil, before, setting, trailingEntries, ", ", after), 0o644),
-		os.WriteFile(dir+"/overlay.json", overlay, 0o644))
+	return writeOverlay(dir, "raftnode/config.go", setting, fmt.Sprint(setting, trailingEntries, ", "))
 }
 
 func (s injection) sendSnapshotSlowly() {

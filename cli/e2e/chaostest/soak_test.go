@@ -114,6 +114,7 @@ func runSoak(t *testing.T) {
 	watcher.Go(func() { s.watchWorkers(watching) })
 	lanes.Go(func() { repeatEvery(running, sampleInterval, func(int) { curves.takeSample() }) })
 	lanes.Go(func() { repeatEvery(running, time.Minute, func(int) { s.ageKeptUploads() }) })
+	lanes.Go(func() { s.watchWorkspaces(running) })
 	s.startLanes(running, &lanes)
 	s.injectFaults(running)
 	s.checkLeaks()

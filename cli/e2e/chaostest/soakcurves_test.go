@@ -205,6 +205,9 @@ func (c *curves) checkAll() {
 	if isJudged && c.ledger.readCount(stopsWithLock) == 0 {
 		c.fail("there were no %s", stopsWithLock)
 	}
+	if isJudged && !*hasReleasedWorkers && c.ledger.readCount(expiredWorkspaces) == 0 {
+		c.fail("there were no %s", expiredWorkspaces)
+	}
 	for _, name := range requiredCounters {
 		var sum float64
 		for _, count := range c.counters[name] {
