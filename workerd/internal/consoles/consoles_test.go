@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,7 +39,8 @@ func (s pipeStream) Recv() (*pb.ConsoleMessage, error) {
 type fixture struct {
 	t         *testing.T
 	hub       *Hub
-	job       *Job
+	closeJob  func()
+	stop      func() // ends the attempt's context
 	task      executor.Task
 	cancelled chan string
 	streams   chan pipeStream
@@ -63,8 +65,11 @@ func openJob(t *testing.T, spec *pb.JobSpec) *fixture {
 		return s, nil
 	}, hclog.NewNullLogger())
 	go f.hub.Run(t.Context())
-	f.job = f.hub.Open(&f.task, func(why *executor.CancelledError) { f.cancelled <- why.Reason })
-	t.Cleanup(f.job.Close)
+	job := f.hub.Open(&f.task, func(why *executor.CancelledError) { f.cancelled <- why.Reason })
+	attempt, stop := context.WithCancel(t.Context())
+	f.stop = stop
+	f.closeJob = sync.OnceFunc(func() { job.Close(attempt) })
+	t.Cleanup(f.closeJob)
 	return f
 }
 
@@ -119,6 +124,19 @@ func TestProcessOutlastsTwoMinutesWithoutItsClient(t *testing.T) {
 		_, _ = f.task.Console.Stdout.Write(make([]byte, 2*console.Window)) // it must not block for ever
 		if why, took := <-f.cancelled, time.Since(left); took != console.AwayLimit+stopGrace || !strings.Contains(why, "away") {
 			t.Errorf("after %v: %s", took, why)
+		}
+	})
+}
+
+// A client cancels, without attaching, a job that cannot share a workspace. The executor may have returned by then.
+func TestCancellationEndsTheWaitForAnAbsentClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := openJob(t, &pb.JobSpec{Streams: true})
+		ended := time.Now()
+		time.AfterFunc(time.Minute, f.stop)
+		f.closeJob()
+		if took, want := time.Since(ended), time.Minute+stopGrace; took != want {
+			t.Errorf("the job has kept its slot for %v, want %v", took, want)
 		}
 	})
 }

@@ -98,8 +98,8 @@ func (e endOnly) Read([]byte) (int, error) {
 }
 
 // Close is called when the executor has returned. It waits until the clients have all output, or have
-// had their time to fetch it.
-func (j *Job) Close() {
+// had their time to fetch it. ctx is the attempt's context: once that ends, they have only stopGrace.
+func (j *Job) Close(ctx context.Context) {
 	if j == nil {
 		return
 	}
@@ -113,6 +113,7 @@ func (j *Job) Close() {
 	}
 	j.mu.Unlock()
 	if j.command != nil {
+		defer context.AfterFunc(ctx, j.command.beginStop)() // the executor reports a stop only while it runs
 		j.command.deliverEnd(nil, j.kill)
 	}
 	if j.edits != nil {
