@@ -209,6 +209,9 @@ func (n *Node) handOverOnStop(r *raft.Raft) {
 
 // transferBeforeRemoval transfers leadership so that the next leader can remove or demote this node.
 func (n *Node) transferBeforeRemoval(ctx context.Context, self Member, force bool) error {
+	if err := n.pollPeers(ctx, n.otherVoters); err != nil {
+		return err
+	}
 	if err := n.mayRemove(configuredServers(n.raft.Load()), self, force); err != nil {
 		return err
 	}
@@ -218,8 +221,6 @@ func (n *Node) transferBeforeRemoval(ctx context.Context, self Member, force boo
 	}
 	return ErrNotLeader
 }
-
-func (n *Node) pollVoters(ctx context.Context) error { return n.pollPeers(ctx, n.otherVoters) }
 
 // pollPeers returns once each of the peers has answered a new request or counts as silent. Without
 // this wait, a peer that has just died would count as alive, and a new leader would not have heard

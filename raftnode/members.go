@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -157,6 +158,32 @@ func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now
 	return err
 }
 
+// changeVoters is changeMembership for a change that is safe only while some peers answer. It polls them
+// first. Another change or a hung disk can then hold the change up for seconds, in which a peer may die. So
+// Raft must take the change within the timeout that the callback gets, or the peers are polled again.
+func (n *Node) changeVoters(
+	ctx context.Context, peers func() []Peer, what func(r *raft.Raft, now []raft.Server, timeout time.Duration) (raft.IndexFuture, error),
+) error {
+	pollLifetime := n.silentAfter() / 4
+	for waited := time.Duration(0); waited < n.changeTimeout(); waited += pollLifetime {
+		if err := n.pollPeers(ctx, peers); err != nil {
+			return err
+		}
+		polled := time.Now()
+		err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+			timeout := pollLifetime - time.Since(polled)
+			if timeout <= 0 {
+				return nil, raft.ErrEnqueueTimeout
+			}
+			return what(r, now, timeout)
+		})
+		if !errors.Is(err, raft.ErrEnqueueTimeout) {
+			return err
+		}
+	}
+	return fmt.Errorf("the leader is too busy to change the members: check its disk, and try again: %w", raft.ErrEnqueueTimeout)
+}
+
 // lockMembership prevents other changes of the members or the leader until done is called.
 func (n *Node) lockMembership(ctx context.Context) (done func(), err error) {
 	select {
@@ -208,12 +235,13 @@ func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s
 
 // Promote makes a member a voter. It refuses a member that does not answer or has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
-	if m, err := n.findMember(string(id)); err == nil && !m.Voter {
-		if err := n.pollPeers(ctx, func() []Peer { return []Peer{m.Peer} }); err != nil {
-			return err
+	candidate := func() []Peer {
+		if m, err := n.findMember(string(id)); err == nil && !m.Voter {
+			return []Peer{m.Peer}
 		}
+		return nil
 	}
-	return n.promoteMember(ctx, id, func(r *raft.Raft, p Peer) error {
+	return n.promoteMember(ctx, id, candidate, func(r *raft.Raft, p Peer) error {
 		if !n.isAlive(id) {
 			return fmt.Errorf("%w: %s has not answered this leader yet; "+
 				"if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, p)
@@ -229,10 +257,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 // voters may need its vote if this leader dies. It refuses unless the voters that answer would
 // still be a majority.
 func (n *Node) PromoteAbsent(ctx context.Context, id NodeID) error {
-	if err := n.pollVoters(ctx); err != nil {
-		return err
-	}
-	return n.promoteMember(ctx, id, func(_ *raft.Raft, p Peer) error {
+	return n.promoteMember(ctx, id, n.otherVoters, func(_ *raft.Raft, p Peer) error {
 		voters := 2 // this leader and the absent member
 		live := 1   // this leader
 		for _, other := range n.otherVoters() {
@@ -248,10 +273,11 @@ func (n *Node) PromoteAbsent(ctx context.Context, id NodeID) error {
 	})
 }
 
-// promoteMember makes a member a voter, unless check refuses that.
-func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Raft, Peer) error) error {
+// promoteMember makes a member a voter, unless check refuses that after a poll of the peers.
+func (n *Node) promoteMember(ctx context.Context, id NodeID, peers func() []Peer, check func(*raft.Raft, Peer) error) error {
 	var promoted Peer
-	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err := n.changeVoters(ctx, peers, func(r *raft.Raft, now []raft.Server, timeout time.Duration) (raft.IndexFuture, error) {
+		promoted = Peer{} // another caller may have promoted it since the last try
 		for _, s := range now {
 			if s.ID != raft.ServerID(id) {
 				continue
@@ -263,7 +289,7 @@ func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Ra
 				return nil, err
 			}
 			promoted = identity.PeerOf(s)
-			return r.AddVoter(s.ID, s.Address, 0, n.changeTimeout()), nil
+			return r.AddVoter(s.ID, s.Address, 0, timeout), nil
 		}
 		return nil, fmt.Errorf("%w: %s", ErrNoMember, id)
 	})
@@ -276,8 +302,8 @@ func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Ra
 // Demote makes a voter a non-voter. It refuses in the same cases as Remove. A leader that is to
 // demote itself transfers leadership and returns ErrNotLeader, so that the next leader demotes it.
 func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
-	if err := n.pollVoters(ctx); err != nil {
-		return err
+	if n.term.Load() == nil {
+		return ErrNotLeader // only the leader knows for sure who votes
 	}
 	m, err := n.findMember(string(id))
 	if err != nil || !m.Voter {
@@ -286,11 +312,11 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if m.ID == n.self.ID {
 		return n.transferBeforeRemoval(ctx, m, force)
 	}
-	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err = n.changeVoters(ctx, n.otherVoters, func(r *raft.Raft, now []raft.Server, timeout time.Duration) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
-		return r.DemoteVoter(raft.ServerID(m.ID), 0, n.changeTimeout()), nil
+		return r.DemoteVoter(raft.ServerID(m.ID), 0, timeout), nil
 	})
 	if err != nil {
 		return err
@@ -315,18 +341,15 @@ func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, de
 	if err != nil {
 		return err
 	}
-	if err := n.pollVoters(ctx); err != nil {
-		return err
-	}
 	if m.ID == n.self.ID {
 		return n.transferBeforeRemoval(ctx, m, force)
 	}
-	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err = n.changeVoters(ctx, n.otherVoters, func(r *raft.Raft, now []raft.Server, timeout time.Duration) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
 		n.log.Info("removing a member", "member", m.Peer, "id", m.ID, "force", force)
-		return r.RemoveServer(raft.ServerID(m.ID), 0, n.changeTimeout()), nil
+		return r.RemoveServer(raft.ServerID(m.ID), 0, timeout), nil
 	})
 	if err != nil {
 		return err
@@ -348,9 +371,10 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 		}
 	}
 	majority := voters/2 + 1
+	hasVote := slices.ContainsFunc(now, func(s raft.Server) bool { return s.ID == raft.ServerID(m.ID) && s.Suffrage == raft.Voter })
 	leavesBareMajority := live == majority && voters > 1
 	switch {
-	case !m.Voter:
+	case !hasVote: // m.Voter may be older than a promotion
 		return nil
 	case voters == 0:
 		return fmt.Errorf("%w: %s is the only voter", ErrRefused, m.Peer)
