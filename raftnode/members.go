@@ -155,6 +155,9 @@ func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	}
+	if errors.Is(err, raft.ErrLeadershipLost) {
+		return fmt.Errorf("%w: the change of the members may still take effect: check 'weir raft list'", err)
+	}
 	return err
 }
 

@@ -5,6 +5,7 @@ package clustersim
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -102,6 +103,18 @@ func TestScenarioChangeIsMadeAfterItHasWaited(t *testing.T) {
 		s.mustOperate(demote, a)
 		err := s.holdUpChange(leader, func() {}, func(ctx context.Context) error { return leader.node().Promote(ctx, id) })
 		s.require(err == nil && leader.node().Status().Voters == 3, "%s has no vote", a.name)
+	})
+}
+
+// The leader is storing a demotion when the other follower dies. The answer must not suggest that nothing has changed.
+func TestScenarioLeaderIsLostWhileItStoresDemotion(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		stall := s.begin("stall", leader)
+		s.after(storeDeadline/4, func() { s.begin("kill", b) })
+		s.after(3*storeDeadline/4, stall.end)
+		err := s.operate(demote, a)
+		s.require(err != nil && strings.Contains(err.Error(), "may still take effect"), "the answer does not say that the outcome is unknown")
 	})
 }
 
