@@ -18,7 +18,7 @@ type Status struct {
 	Self      Peer
 	ClusterID ClusterID
 
-	State       string // leader, follower, candidate; joining, waiting before Raft runs; stopped
+	State       string // leader, follower, candidate; joining, waiting before Raft runs; shutdown
 	Leads       bool   // the node is the leader, and has applied all entries of earlier terms
 	Term        uint64
 	Leader      Peer // empty: none is known
@@ -74,6 +74,11 @@ func (n *Node) Status() Status {
 	}
 	if r.State() == raft.Follower && !member {
 		s.State = statename.NodeJoining
+	}
+	select {
+	case <-n.stopping: // Raft's own state is not final: a call that is under way makes it a follower again
+		s.State = statename.NodeShutdown
+	default:
 	}
 	s.Disk = n.store.DiskProblems()
 	s.Snapshot = n.replica.newest.currentInfo()
