@@ -48,7 +48,7 @@ func TestScenarioEvictionEndsTheWaitForArtifacts(t *testing.T) {
 	tellOfWorkerTrouble(t, func(t *workerTrouble) {
 		release := t.steerToVictim()
 		t.beginOnVictim("worker-no-upload")
-		j := t.submitWithArtifact(false)
+		j := t.submitWithArtifact(t.beats(0.5), false)
 		t.awaitExit(j)
 		t.interruptUpload(j)
 		release()
@@ -56,6 +56,18 @@ func TestScenarioEvictionEndsTheWaitForArtifacts(t *testing.T) {
 		t.require(j.isOpen(), "the job has not waited for its artifacts")
 		t.evictFromVictim()
 		t.requireSuccess(j)
+	})
+}
+
+// Earlier jobs whose uploads hang would fill the victim, until the worker gives them up after 90 minutes.
+func TestScenarioDelayOfArtifactsBeginsOnAFullWorker(t *testing.T) {
+	tellOfWorkerTrouble(t, func(t *workerTrouble) {
+		release := t.steerToVictim()
+		for range workerSlots {
+			t.awaitBuilder(t.submitWithArtifact(t.beats(20), false))
+		}
+		release()
+		t.delayArtifacts()
 	})
 }
 

@@ -186,9 +186,10 @@ func (t *workerTrouble) lackAccessBesideUnreadyWorkers() (_ *job, makeReady func
 // artifacts, an eviction, the worker's death or the end of the fault ends that wait.
 func (t *workerTrouble) delayArtifacts() {
 	t.isIdle = true // so that the other worker stays free
+	t.awaitJobsWithFiles()
 	release := t.steerToVictim()
 	t.beginOnVictim("worker-no-upload")
-	j := t.submitWithArtifact(t.dice.chance(0.25))
+	j := t.submitWithArtifact(t.beats(0.5), t.dice.chance(0.25))
 	if !t.awaitExit(j) {
 		release()
 		return
@@ -214,8 +215,18 @@ func (t *workerTrouble) delayArtifacts() {
 	t.awaitJobs(t.ttl + 3*t.level.waits.slack())
 }
 
-func (t *workerTrouble) submitWithArtifact(hasKey bool) *job {
-	spec, upload := newSpec(t.beats(0.5), hasKey), t.level.commitChange(t.dice)
+// awaitJobsWithFiles waits until no job is left that may store files. While uploads hang, such jobs keep their slots.
+func (t *workerTrouble) awaitJobsWithFiles() {
+	t.await("job-stuck", 15*time.Minute, func() string {
+		if slices.ContainsFunc(t.level.jobs, func(j *job) bool { return j.source != nil && j.isOpen() }) {
+			return "an earlier job with files has not ended"
+		}
+		return ""
+	})
+}
+
+func (t *workerTrouble) submitWithArtifact(takes time.Duration, hasKey bool) *job {
+	spec, upload := newSpec(takes, hasKey), t.level.commitChange(t.dice)
 	spec.Artifacts = []string{artifactPrefix + "*"}
 	expectFiles(spec, slices.Sorted(slices.Values(upload.names)))
 	return t.submit(spec, upload)
