@@ -130,6 +130,8 @@ func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 		}
 		for _, n := range c.nodes {
 			c.net.heal(n.addr)
+		}
+		for _, n := range c.nodes {
 			_ = n.shutdown()
 		}
 	})
@@ -198,7 +200,8 @@ func (n *testNode) tryStart() error {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	serve, stopServing := context.WithCancel(context.Background())
-	server := grpc.NewServer(grpc.Creds(ServerCredentials()))
+	// Stop waits for a caller that has vanished after its handshake, by default for two minutes.
+	server := grpc.NewServer(grpc.Creds(ServerCredentials()), grpc.ConnectionTimeout(10*time.Second))
 	service := pb.MembershipServer(NewMembershipServer(node))
 	if n.cluster.serve != nil {
 		service = n.cluster.serve(service)

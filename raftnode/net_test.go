@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"net"
 	"os"
 	"sync"
@@ -91,19 +92,19 @@ type testConn struct {
 	stop     sync.Once
 	closed   chan struct{}
 
-	mu       sync.Mutex
-	deadline time.Time
+	mu                          sync.Mutex
+	readDeadline, writeDeadline time.Time
 }
 
-// awaitLink returns once the connection's link is not cut.
-func (c *testConn) awaitLink() error {
+// awaitLink returns once the connection's link is not cut, or one of its two deadlines has passed.
+func (c *testConn) awaitLink(until *time.Time) error {
 	for {
 		blocked, change := c.net.isBlocked(c.from, c.to)
 		if !blocked {
 			return nil
 		}
 		c.mu.Lock()
-		deadline := c.deadline
+		deadline := *until
 		c.mu.Unlock()
 		var late <-chan time.Time
 		if !deadline.IsZero() {
@@ -121,14 +122,14 @@ func (c *testConn) awaitLink() error {
 
 func (c *testConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if wait := c.awaitLink(); wait != nil {
+	if wait := c.awaitLink(&c.readDeadline); wait != nil {
 		return 0, wait
 	}
 	return n, err
 }
 
 func (c *testConn) Write(p []byte) (int, error) {
-	if err := c.awaitLink(); err != nil {
+	if err := c.awaitLink(&c.writeDeadline); err != nil {
 		return 0, err
 	}
 	if delay := c.net.transferTime(len(p)); delay > 0 {
@@ -138,10 +139,22 @@ func (c *testConn) Write(p []byte) (int, error) {
 }
 
 func (c *testConn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
+func (c *testConn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
-	c.deadline = t
-	c.mu.Unlock()
-	return c.Conn.SetDeadline(t)
+	defer c.mu.Unlock()
+	c.readDeadline = t
+	return c.Conn.SetReadDeadline(t)
+}
+
+// SetWriteDeadline also limits the last message of TLS, without which a connection over a cut link would never close.
+func (c *testConn) SetWriteDeadline(t time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writeDeadline = t
+	return c.Conn.SetWriteDeadline(t)
 }
 
 func (c *testConn) Close() error {
