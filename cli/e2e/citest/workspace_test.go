@@ -80,6 +80,29 @@ func TestStepsShareAWorkspace(t *testing.T) {
 	w.newRunner().runCIJob(`for i in 1 2 3; do step -- sh -c "echo $i >>out" & done; wait; same "$(step -- sort out | xargs)" '1 2 3'`, 0)
 }
 
+// The files of a checkout are sent with one time. What the runner does to one of them must not change the time of the others.
+func TestRunnersChangeLeavesOtherFilesAlone(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.commit(map[string]string{
+		".weir.yaml": "pool: " + pool, ".gitignore": "out", "version": "1\n", "source": "\n", "last": "\n",
+		"Makefile": "out: source\n\t@echo made; touch out\n",
+	})
+	const slowCheckout = `git ls-files | xargs touch -d '1 minute ago'; touch -d '50 seconds ago' last; git status`
+	for _, change := range []string{
+		"echo edited >last",
+		"rm last",
+		"echo new >new; git add new",
+		"step -- sh -c 'echo new >new; git add new'",
+	} {
+		w.newRunner().runCIJob(slowCheckout+`
+			same "$(step -- make -s)" made
+			step --no-write-back -- sh -c 'echo 2 >version'
+			`+change+`
+			same "$(step -- cat version)" 2; same "$(step -- make -s)" ''`, 0)
+	}
+}
+
 func TestLaterStepRunsWithTheEarlierFilesOrNotAtAll(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})

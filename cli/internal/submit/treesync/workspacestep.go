@@ -27,7 +27,7 @@ func (o *WorkspaceOptions) addStepToSpec(ctx context.Context, run *attach.Job, f
 		return errors.New("weir exec inside CI needs a cluster with feature level 23: upgrade the nodes and workers, " +
 			"or add --ci none, with which a step may find another CI job's files, or none")
 	}
-	request, err := run.State.BeginStep(ctx, o.CIJob, pool, spec, isFresh)
+	request, err := run.State.BeginStep(ctx, files.CIJob, pool, spec, isFresh)
 	if errors.Is(err, upload.ErrOtherSetting) {
 		return fmt.Errorf("this step has not started: %w, so it would lack their files; if it needs none of them, add --fresh", err)
 	} else if err != nil {

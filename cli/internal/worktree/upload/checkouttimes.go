@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -12,65 +13,98 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
+// period is a time in which git has checked files out, and in which no other file was written. The times are
+// those of its oldest and its newest file, in nanoseconds.
+type period struct {
+	Oldest int64 `json:"oldest"`
+	Newest int64 `json:"newest"`
+}
+
 // levelCheckoutTimes gives equal times to the files that git has checked out. Their own times only
 // say in which order git wrote them, and a worker that kept this order would rebuild every file that
 // came after a changed one. Any other file stays newer and older than the same files as before.
-// With wholeSecond, the time of most checked-out files is a whole second.
-func levelCheckoutTimes(ctx context.Context, repoRoot string, s *bundle.Selection, wholeSecond bool) {
+func (o *Options) levelCheckoutTimes(ctx context.Context, s *bundle.Selection) {
+	find := func() []period { return findPeriods(ctx, o.Dir, s) }
+	var periods []period
+	if o.CIJob != "" && !o.IsDryRun {
+		periods = FindWorkspace(o.Dir).recallPeriods(ctx, o.CIJob, find)
+	} else {
+		periods = find()
+	}
+	files := groupByPeriod(s.Entries, periods)
+	if o.IsBuildContext && len(periods) > 0 {
+		// Other periods keep their files' own times. The worker would have to date a further whole second
+		// back, and make could then take stale outputs for up to date.
+		largest := slices.MaxFunc(periods, func(a, b period) int {
+			return cmp.Or(cmp.Compare(len(files[a]), len(files[b])), cmp.Compare(a.Newest, b.Newest))
+		})
+		moveToWholeSecond(s.Entries, files[largest], time.Unix(0, largest.Newest))
+		return
+	}
+	for p, entries := range files {
+		for _, e := range entries {
+			e.ModTime = time.Unix(0, p.Newest)
+		}
+	}
+}
+
+// findPeriods returns the periods of a checkout, oldest first. The files that git has not checked out divide them.
+func findPeriods(ctx context.Context, repoRoot string, s *bundle.Selection) []period {
 	checkedOutBy := map[string]time.Time{}
 	for _, name := range s.Repositories {
 		listCheckedOut(ctx, repoRoot, name, checkedOutBy)
 	}
-	var checkedOut []*bundle.Entry
-	var otherTimes []time.Time
+	var checkedOut, otherTimes []int64
 	for i := range s.Entries {
 		e := &s.Entries[i]
 		switch {
 		case e.Type == bundle.Dir:
 		case e.ModTime.After(checkedOutBy[e.Name]):
-			otherTimes = append(otherTimes, e.ModTime)
+			otherTimes = append(otherTimes, e.ModTime.UnixNano())
 		default:
-			checkedOut = append(checkedOut, e)
+			checkedOut = append(checkedOut, e.ModTime.UnixNano())
 		}
 	}
-	slices.SortFunc(otherTimes, time.Time.Compare)
-	// The other files divide the time into periods. The files of a period get the time of its newest.
-	slices.SortFunc(checkedOut, func(a, b *bundle.Entry) int { return b.ModTime.Compare(a.ModTime) })
-	periods := map[int][]*bundle.Entry{}
-	var largest []*bundle.Entry
-	for _, e := range checkedOut {
-		period, isOnBorder := slices.BinarySearchFunc(otherTimes, e.ModTime, time.Time.Compare)
-		if isOnBorder {
-			continue
-		}
-		periods[period] = append(periods[period], e)
-		if len(periods[period]) > len(largest) {
-			largest = periods[period]
-		}
-	}
-	if wholeSecond && len(largest) > 0 {
-		// Other periods keep their files' own times. The worker would have to date a further whole second
-		// back, and make could then take stale outputs for up to date.
-		moveToWholeSecond(s.Entries, largest)
-		return
-	}
-	for _, files := range periods {
-		for _, e := range files {
-			e.ModTime = files[0].ModTime
+	slices.Sort(otherTimes)
+	slices.Sort(checkedOut)
+	periods := []period{}
+	lastPosition := -1
+	for _, t := range checkedOut {
+		switch position, isOnBorder := slices.BinarySearch(otherTimes, t); {
+		case isOnBorder:
+		case position == lastPosition:
+			periods[len(periods)-1].Newest = t
+		default:
+			periods = append(periods, period{Oldest: t, Newest: t})
+			lastPosition = position
 		}
 	}
+	return periods
 }
 
-// moveToWholeSecond gives the files of a period, of which the first is the newest, one whole second. Older
-// files are dated back by a second, so that they stay older.
-func moveToWholeSecond(all []bundle.Entry, period []*bundle.Entry) {
-	newest := period[0].ModTime
+// groupByPeriod returns the files whose times are in each of the sorted periods.
+func groupByPeriod(entries []bundle.Entry, periods []period) map[period][]*bundle.Entry {
+	files := map[period][]*bundle.Entry{}
+	for i := range entries {
+		e := &entries[i]
+		t := e.ModTime.UnixNano()
+		next, _ := slices.BinarySearchFunc(periods, t, func(p period, t int64) int { return cmp.Compare(p.Newest, t) })
+		if e.Type != bundle.Dir && next < len(periods) && periods[next].Oldest <= t {
+			files[periods[next]] = append(files[periods[next]], e)
+		}
+	}
+	return files
+}
+
+// moveToWholeSecond gives the files of a period one whole second. Older files are dated back by a second, so that they
+// stay older.
+func moveToWholeSecond(all []bundle.Entry, inPeriod []*bundle.Entry, newest time.Time) {
 	for i := range all {
 		if e := &all[i]; e.Type != bundle.Dir && e.ModTime.Before(newest) {
 			e.ModTime = e.ModTime.Add(-time.Second)
 		}
 	}
-	for _, e := range period {
+	for _, e := range inPeriod {
 		e.ModTime = newest.Truncate(time.Second)
 	}
 }

@@ -29,18 +29,48 @@ type stepsState struct {
 	IsFresh bool      `json:"fresh,omitempty"`
 	Begun   time.Time `json:"begun"`
 	Ended   time.Time `json:"ended,omitzero"` // of the last step; zero while one runs
+	// Periods are those of the checkout, as the first step has found them. nil: no step has looked yet.
+	Periods []period `json:"periods,omitzero"`
+}
+
+func placeOfCIJob(ciJob string) string { return fmt.Sprintf("CI job %.8x", sha256.Sum256([]byte(ciJob))) }
+
+// findSteps returns the place of a CI job. It makes one for its first step.
+func (s *workspaceState) findSteps(place string) *placeState {
+	p := s.findPlace(place)
+	if p.Steps == nil {
+		*p = placeState{Started: new(uint64(0)), Steps: &stepsState{ID: NewWorkspaceID(), Begun: time.Now()}}
+		s.forgetOldCIJobs(place)
+	}
+	return p
+}
+
+// recallPeriods returns what find has returned for the first step of a CI job. A period that was found anew would end at
+// another time once the runner has edited or staged one file. The worker would then take all others for touched: it
+// would rebuild them, and undo the steps' changes to them.
+func (w *Workspace) recallPeriods(ctx context.Context, ciJob string, find func() []period) (periods []period) {
+	// Ignore the error: if the state cannot be written, BeginStep fails and says why.
+	_ = w.changeState(ctx, func(s *workspaceState) {
+		w.claimState(s)
+		steps := s.findSteps(placeOfCIJob(ciJob)).Steps
+		if steps.Periods == nil {
+			steps.Periods = find()
+		}
+		periods = steps.Periods
+	})
+	return periods
 }
 
 // BeginStep is BeginCommand for a step of a CI job. isFresh gives that CI job another, empty workspace.
 func (w *Workspace) BeginStep(ctx context.Context, ciJob, pool string, spec *pb.JobSpec, isFresh bool) (request *pb.Workspace, err error) {
-	w.place = fmt.Sprintf("CI job %.8x", sha256.Sum256([]byte(ciJob)))
+	w.place = placeOfCIJob(ciJob)
 	w.setting = describeSetting(spec) + " in pool " + pool
 	stateErr := w.changeState(ctx, func(s *workspaceState) {
 		w.claimState(s)
-		p := s.findPlace(w.place)
-		if p.Steps == nil || isFresh {
-			*p = placeState{Started: new(uint64(0)), Steps: &stepsState{ID: NewWorkspaceID(), IsFresh: isFresh, Begun: time.Now()}}
-			s.forgetOldCIJobs(w.place)
+		p := s.findSteps(w.place)
+		if isFresh {
+			fresh := &stepsState{ID: NewWorkspaceID(), IsFresh: true, Begun: time.Now(), Periods: p.Steps.Periods}
+			*p = placeState{Started: new(uint64(0)), Steps: fresh}
 		}
 		if p.isUsed() && p.Steps.Setting != w.setting {
 			err = ErrOtherSetting
