@@ -62,6 +62,7 @@ type gossipPeer struct {
 	Peer    identity.Peer
 	Version string
 	gone    bool
+	address string // of its gossip
 }
 
 const gossipPort = 7946
@@ -193,12 +194,23 @@ func (g *Gossip) knownAddresses() []string {
 	return all
 }
 
+// liveAddresses returns the gossip addresses of the nodes that this node sees, including its own. It does not read
+// them from memberlist's Members, which memberlist goes on changing.
+func (g *Gossip) liveAddresses() map[string]bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	addresses := map[string]bool{}
+	for _, s := range g.seen {
+		if !s.gone {
+			addresses[s.address] = true
+		}
+	}
+	return addresses
+}
+
 // missingAddresses returns the IP addresses of known nodes that this node does not see.
 func (g *Gossip) missingAddresses(ctx context.Context) (addresses []string) {
-	seen := map[string]bool{}
-	for _, m := range g.list.Members() { // Members leaves out dead nodes
-		seen[m.Address()] = true
-	}
+	seen := g.liveAddresses()
 	for _, a := range g.knownAddresses() {
 		host, port, _ := net.SplitHostPort(a)
 		ips, err := dial.LookUp(ctx, host)
@@ -315,6 +327,7 @@ func (g *Gossip) recordPeer(m *memberlist.Node, gone bool) {
 		return
 	}
 	s.gone = gone
+	s.address = m.Address()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.seen[s.Peer.ID] = s

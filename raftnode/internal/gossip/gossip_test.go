@@ -135,4 +135,10 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	testenv.Receive(t, gone)
 	split.Store(false)
 	see(4)
+	eventually(t, "no node to be missed", func() error {
+		if live := all[0].liveAddresses(); len(live) != len(addresses) || !live[addresses[0]] || !live[addresses[3]] {
+			return fmt.Errorf("n0 sees %v", live)
+		}
+		return nil
+	})
 }
