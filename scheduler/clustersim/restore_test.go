@@ -159,19 +159,26 @@ func (s *stage) verifyKeptJob(was, now *fsm.Job) {
 
 func (s *stage) copyState() *fsm.State { return serverOf(s.requireCommit().proc).Store().Copy(nil) }
 
-// awaitAllJobs returns the state once all its jobs have finished.
-func (s *stage) awaitAllJobs() (state *fsm.State) {
-	s.await("job-hangs", 10*time.Minute, func() string {
-		s.sleep(s.beats(2))
-		state = s.copyState()
-		for j := range state.AllJobs() {
-			if j.Outcome == nil {
-				return fmt.Sprintf("job %v is %v", j.ID, j.State)
-			}
+// awaitAllJobs returns the state once all its jobs have finished. The limit holds for each job from the end of those before it,
+// since builds with one key take turns.
+func (s *stage) awaitAllJobs() *fsm.State {
+	const limit = 10 * time.Minute
+	var awaited fsm.JobID
+	var since time.Time
+	for {
+		s.sleep(s.beats(2.5))
+		state := s.copyState()
+		jobs := slices.Collect(state.AllJobs())
+		i := slices.IndexFunc(jobs, func(j *fsm.Job) bool { return j.Outcome == nil })
+		switch {
+		case i < 0:
+			return state
+		case jobs[i].ID != awaited:
+			awaited, since = jobs[i].ID, time.Now()
+		case time.Since(since) > limit:
+			s.abort("job-hangs", "after %v: job %v is %v; %s", limit, awaited, jobs[i].State, s.describeNodes())
 		}
-		return ""
-	})
-	return state
+	}
 }
 
 // submitUnwatched submits a job that the cluster may lose, and waits for its id.
