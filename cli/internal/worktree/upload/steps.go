@@ -33,7 +33,9 @@ type stepsState struct {
 	Periods []period `json:"periods,omitzero"`
 }
 
-func placeOfCIJob(ciJob string) string { return fmt.Sprintf("CI job %.8x", sha256.Sum256([]byte(ciJob))) }
+func placeOfCIJob(ciJob string) string {
+	return fmt.Sprintf("CI job %.8x", sha256.Sum256([]byte(ciJob)))
+}
 
 // findSteps returns the place of a CI job. It makes one for its first step.
 func (s *workspaceState) findSteps(place string) *placeState {
