@@ -101,6 +101,14 @@ func TestRunnersChangeLeavesOtherFilesAlone(t *testing.T) {
 			`+change+`
 			same "$(step -- cat version)" 2; same "$(step -- make -s)" ''`, 0)
 	}
+	w.newRunner().runCIJob(slowCheckout+`
+		step -- true; step --fresh --no-write-back -- sh -c 'echo 2 >version'
+		echo new >new; git add new; same "$(step -- cat version)" 2`, 0)
+
+	// A file that only a later step sends keeps its own time, also if that is between those of the checkout.
+	w.newRunner().runCIJob(slowCheckout+`
+		touch -d '30 seconds ago' source; git status; touch -d '40 seconds ago' out
+		step -- true; same "$(step --include out -- make -s)" made`, 0)
 }
 
 func TestLaterStepRunsWithTheEarlierFilesOrNotAtAll(t *testing.T) {

@@ -13,12 +13,9 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// period is a time in which git has checked files out, and in which no other file was written. The times are
-// those of its oldest and its newest file, in nanoseconds.
-type period struct {
-	Oldest int64 `json:"oldest"`
-	Newest int64 `json:"newest"`
-}
+// period lists the times at which git has checked files out while no other file was written, in nanoseconds, oldest first.
+// A range would not do: a later step may bring another file whose time is in between.
+type period []int64
 
 // levelCheckoutTimes gives equal times to the files that git has checked out. Their own times only
 // say in which order git wrote them, and a worker that kept this order would rebuild every file that
@@ -31,19 +28,18 @@ func (o *Options) levelCheckoutTimes(ctx context.Context, s *bundle.Selection) {
 	} else {
 		periods = find()
 	}
-	files := groupByPeriod(s.Entries, periods)
-	if o.IsBuildContext && len(periods) > 0 {
+	groups := groupByPeriod(s.Entries, periods)
+	if o.IsBuildContext && len(groups) > 0 {
 		// Other periods keep their files' own times. The worker would have to date a further whole second
 		// back, and make could then take stale outputs for up to date.
-		largest := slices.MaxFunc(periods, func(a, b period) int {
-			return cmp.Or(cmp.Compare(len(files[a]), len(files[b])), cmp.Compare(a.Newest, b.Newest))
-		})
-		moveToWholeSecond(s.Entries, files[largest], time.Unix(0, largest.Newest))
+		moveToWholeSecond(s.Entries, slices.MaxFunc(groups, func(a, b group) int {
+			return cmp.Or(cmp.Compare(len(a.files), len(b.files)), a.newest.Compare(b.newest))
+		}))
 		return
 	}
-	for p, entries := range files {
-		for _, e := range entries {
-			e.ModTime = time.Unix(0, p.Newest)
+	for _, g := range groups {
+		for _, e := range g.files {
+			e.ModTime = g.newest
 		}
 	}
 }
@@ -69,43 +65,53 @@ func findPeriods(ctx context.Context, repoRoot string, s *bundle.Selection) []pe
 	slices.Sort(checkedOut)
 	periods := []period{}
 	lastPosition := -1
-	for _, t := range checkedOut {
+	for _, t := range slices.Compact(checkedOut) {
 		switch position, isOnBorder := slices.BinarySearch(otherTimes, t); {
 		case isOnBorder:
 		case position == lastPosition:
-			periods[len(periods)-1].Newest = t
+			periods[len(periods)-1] = append(periods[len(periods)-1], t)
 		default:
-			periods = append(periods, period{Oldest: t, Newest: t})
+			periods = append(periods, period{t})
 			lastPosition = position
 		}
 	}
 	return periods
 }
 
-// groupByPeriod returns the files whose times are in each of the sorted periods.
-func groupByPeriod(entries []bundle.Entry, periods []period) map[period][]*bundle.Entry {
-	files := map[period][]*bundle.Entry{}
-	for i := range entries {
-		e := &entries[i]
-		t := e.ModTime.UnixNano()
-		next, _ := slices.BinarySearchFunc(periods, t, func(p period, t int64) int { return cmp.Compare(p.Newest, t) })
-		if e.Type != bundle.Dir && next < len(periods) && periods[next].Oldest <= t {
-			files[periods[next]] = append(files[periods[next]], e)
-		}
-	}
-	return files
+// group holds the files that have one of a period's times.
+type group struct {
+	files  []*bundle.Entry
+	newest time.Time // the period's last time
 }
 
-// moveToWholeSecond gives the files of a period one whole second. Older files are dated back by a second, so that they
+func groupByPeriod(entries []bundle.Entry, periods []period) []group {
+	groups := make([]group, len(periods))
+	groupAt := map[int64]*group{}
+	for i, times := range periods {
+		for _, t := range times {
+			groupAt[t] = &groups[i]
+			groups[i].newest = time.Unix(0, t)
+		}
+	}
+	for i := range entries {
+		e := &entries[i]
+		if g := groupAt[e.ModTime.UnixNano()]; g != nil && e.Type != bundle.Dir {
+			g.files = append(g.files, e)
+		}
+	}
+	return groups
+}
+
+// moveToWholeSecond gives the files of a group one whole second. Older files are dated back by a second, so that they
 // stay older.
-func moveToWholeSecond(all []bundle.Entry, inPeriod []*bundle.Entry, newest time.Time) {
+func moveToWholeSecond(all []bundle.Entry, g group) {
 	for i := range all {
-		if e := &all[i]; e.Type != bundle.Dir && e.ModTime.Before(newest) {
+		if e := &all[i]; e.Type != bundle.Dir && e.ModTime.Before(g.newest) {
 			e.ModTime = e.ModTime.Add(-time.Second)
 		}
 	}
-	for _, e := range inPeriod {
-		e.ModTime = newest.Truncate(time.Second)
+	for _, e := range g.files {
+		e.ModTime = g.newest.Truncate(time.Second)
 	}
 }
 
