@@ -109,13 +109,27 @@ func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 
 // If the leader stays busy for as long as the client retries, the call fails with reason.Busy.
 func TestRetryWhenLeaderStaysBusy(t *testing.T) {
-	t.Parallel()
-	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
-		return nil, refusalStatus(codes.Unavailable, reason.Busy)
-	}}
-	_, err := newCluster(t, a).client(t, Options{RetryFor: 2 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
-	if Reason(err) != reason.Busy {
-		t.Errorf("have %v, want busy", err)
+	synctest.Test(t, func(t *testing.T) {
+		a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
+			return nil, refusalStatus(codes.Unavailable, reason.Busy)
+		}}
+		_, err := newMemoryCluster(t, a).client(t, Options{RetryFor: 2 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
+		if Reason(err) != reason.Busy {
+			t.Errorf("have %v, want busy", err)
+		}
+	})
+}
+
+// overdueContext has passed its deadline, but its timer has not fired yet, as on a busy machine.
+type overdueContext struct{ context.Context }
+
+func (overdueContext) Deadline() (time.Time, bool) { return time.Now().Add(-time.Millisecond), true }
+
+func TestTryAfterTheDeadlineHidesNoEarlierAnswer(t *testing.T) {
+	tries := &retryState{ctx: overdueContext{t.Context()}, last: refusalStatus(codes.Unavailable, reason.Busy)}
+	call := &unaryCall{isIdempotent: true, err: status.FromContextError(context.DeadlineExceeded).Err()}
+	if cause := call.chooseCause(tries, call.hasRunOutOfTime(tries)); Reason(cause) != reason.Busy {
+		t.Errorf("have %v, want busy", cause)
 	}
 }
 

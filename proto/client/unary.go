@@ -172,7 +172,7 @@ func (call *unaryCall) hasRunOutOfTime(t *retryState) bool {
 	// The node gets the period's deadline, and may report that it has passed before this client
 	// notices. A call that is not idempotent has no other timeout.
 	isReportedByNode := !call.isIdempotent && Reason(call.err) == ""
-	return t.ctx.Err() != nil || isReportedByNode
+	return t.hasEnded() || isReportedByNode
 }
 
 // chooseCause returns the error to tell the user. If the latest try has failed only because the
