@@ -36,6 +36,7 @@ func TestBuildKitBatches(t *testing.T) {
 		"matrix": withDaemon(testMatrixOfOneCommit), "commits": testBatchesOfCommitsInTurn, "apart": testJobsThatShareNothing,
 		"first job ends": testBatchWithoutItsFirstJob, "killed sender": withDaemon(testBatchWithKilledSender),
 		"repeat": testRepeatLeavesBatch, "engine down": withDaemon(testBatchWaitsForEngine),
+		"copy in use": withDaemon(testSharedContextInUse),
 	})
 }
 
@@ -185,6 +186,31 @@ func testMatrixOfOneCommit(b *fixture, d *dockertest.BuildKit) {
 	b.startJob(again)
 	if log := b.awaitEnd(again, pb.OutcomeKind_OUTCOME_SUCCEEDED); strings.Count(log, "---> cached") < 2 {
 		b.Errorf("after the pruning, steps are not cached:\n%s", log)
+	}
+}
+
+// The pruning must find a copy that is in use, or it would not look again. BuildKit lists such a copy with
+// another type, which stays if a step has mounted the copy for writing.
+func testSharedContextInUse(b *fixture, d *dockertest.BuildKit) {
+	b.removeSharedContexts(d)
+	for _, mount := range []string{"ro", "rw"} {
+		dockerfile := "FROM busybox\nRUN --mount=type=bind,target=/src," + mount + " echo mounted-$((1)); sleep 1000\n"
+		commit := b.newProject().commit(map[string]string{"Dockerfile": dockerfile})
+		first, second := b.newBatchJob(commit, pathJob("Dockerfile")), b.newBatchJob(commit, pathJob("Dockerfile"))
+		isMounted := make(chan struct{})
+		second.log.want = "mounted-1\n"
+		second.log.then = func() { close(isMounted) }
+		b.gatherBatch(first, second)()
+		testenv.Receive(b, isMounted)
+
+		if hasFound, err := b.config.Engine.PruneSharedContexts(b.Context()); !hasFound || err != nil {
+			b.Errorf("with a mount that is %s, the pruning has returned %v, %v:\n%s", mount, hasFound, err, listCacheRecords(b, d))
+		}
+		for _, j := range []*batchJob{first, second} {
+			j.cancel(executor.ErrCancelled)
+			b.awaitEnd(j, pb.OutcomeKind_OUTCOME_CANCELLED)
+		}
+		b.removeSharedContexts(d)
 	}
 }
 

@@ -50,8 +50,9 @@ func (b *BuildKit) SharesContexts() bool { return true }
 // SharesContexts implements Engine. docker cannot give a context another name.
 func (p *Program) SharesContexts() bool { return false }
 
-// sharedContextFilter selects buildkitd's copies of shared contexts, and no other records.
-const sharedContextFilter = `type==source.local,description~="^local source for ` + sharedContextPrefix + `[A-Z2-7]+$"`
+// sharedContextFilter selects buildkitd's copies of shared contexts, and no other records. It names no type, since
+// a copy has the type source.local only while it is not in use, and until a step mounts it for writing.
+const sharedContextFilter = `description~="^local source for ` + sharedContextPrefix + `[A-Z2-7]+$"`
 
 // PruneSharedContexts implements Engine. It prunes by id, since BuildKit 0.13 matches descriptions only in a listing.
 func (b *BuildKit) PruneSharedContexts(ctx context.Context) (hasFound bool, err error) {
