@@ -143,6 +143,15 @@ func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 	}
 }
 
+func TestBrokenConnectionOfAnUnrepeatableCallIsExplained(t *testing.T) {
+	a := &fakeNode{create: func() error { return status.Error(codes.Unavailable, "error reading from server: EOF") }}
+	_, err := newCluster(t, a).client(t, Options{}).Admin().CreatePool(t.Context(), &pb.CreatePoolRequest{})
+	const want = "a node went away before the answer came (error reading from server: EOF), so the request may or may not have taken effect"
+	if status.Code(err) != codes.Unavailable || !strings.HasPrefix(Message(err), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
 // A node gives up at the call's deadline, a moment before the client does. The client must treat
 // that timeout as no answer.
 func TestNodeTimeoutDoesNotCountAsAnswer(t *testing.T) {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc"
@@ -80,7 +81,7 @@ func (c *Client) invokeForOnePeriod(ctx context.Context, t *retryState, call *un
 		call.err = c.invokeOnce(t, call)
 		isOutOfTime := call.hasRunOutOfTime(t)
 		if !isOutOfTime && !call.mayTryAgain() {
-			return call.err
+			return call.explainFinalError()
 		}
 		cause := call.chooseCause(t, isOutOfTime)
 		if isOutOfTime || !t.pauseForRetry(cause) {
@@ -155,6 +156,16 @@ func (call *unaryCall) mayOutlastPeriod(t *retryState) bool {
 // mayTryAgain reports whether the latest try has failed in a way that allows another.
 func (call *unaryCall) mayTryAgain() bool {
 	return call.err != nil && isRetryable(call.isIdempotent, call.err)
+}
+
+// explainFinalError returns the error of a try that is not repeated. If the connection broke, gRPC does
+// not say what that means for the request.
+func (call *unaryCall) explainFinalError() error {
+	if status.Code(call.err) != codes.Unavailable || Reason(call.err) != "" {
+		return call.err
+	}
+	return fmt.Errorf("a node went away before the answer came (%w), so the request may or may not have taken effect: "+
+		"check that before you repeat it", call.err)
 }
 
 func (call *unaryCall) hasTimedOut() bool { return status.Code(call.err) == codes.DeadlineExceeded }
