@@ -88,7 +88,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		t.Disks.NoteUse(e.cfg.Engine.Dir())
 		if failure, ok := errors.AsType[*jobfault.Failure](err); ok {
 			own, _ := logins.Of(t.Secrets) // if the job's logins are invalid, the failure already says so
-			return nil, &jobfault.Failure{Text: addLoginAdvice(err, failure, own, e.explainWithheldLogins(job)), ExitCode: failure.ExitCode}
+			text := addLoginAdvice(err, failure, own, chooseLoginPrecedence(t), e.explainWithheldLogins(job))
+			return nil, &jobfault.Failure{Text: text, ExitCode: failure.ExitCode}
 		} else if err != nil {
 			return nil, err
 		}
@@ -127,9 +128,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		Kill:        t.Kill,
 		Grace:       func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
 	}
-	if t.IsFromGateway { // OCluster builds with the worker's logins, and uses the job's only to push.
-		r.loginPrecedence = logins.WorkerFirst
-	}
+	r.loginPrecedence = chooseLoginPrecedence(t)
 	if t.Spec.GetAtMostOnce() {
 		r.guard = &runGuard{}
 	}

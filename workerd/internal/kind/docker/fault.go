@@ -122,7 +122,7 @@ func isPermanentFailure(reason string) bool {
 
 // addLoginAdvice returns the text of a failure, with advice if a registry denied access. withheld
 // says why the job did not get the worker's logins, or is "" if it did.
-func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, withheld string) string {
+func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, precedence logins.Precedence, withheld string) string {
 	if f.ExitCode != 0 || !deniedPattern.MatchString(withoutNames(f.Text, f.Remote)) {
 		return err.Error()
 	}
@@ -131,6 +131,10 @@ func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, withheld st
 		advice = cmp.Or(own.ExplainMissing(ref.Context()), advice)
 		if own.HasOwnLogin(ref.Context()) {
 			advice = "check the name, and that the job's login for " + ref.Context().RegistryStr() + " is right and allows this"
+		}
+		if isPush := strings.HasPrefix(f.Text, "push "); precedence == logins.WorkerFirst && withheld == "" && !isPush {
+			advice = "check the name, and that the worker's login for " + ref.Context().RegistryStr() +
+				" is right and allows this: a gateway's job pulls with its own login only where the worker has none"
 		}
 	}
 	if withheld != "" {

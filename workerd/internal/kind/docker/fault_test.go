@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
 // The failed step decides who is to blame for a BuildKit error, because no list of messages can cover all
@@ -156,7 +157,7 @@ func TestLoginAdvice(t *testing.T) {
 		`failed to compute cache key: failed to calculate checksum of ref: "/nosuch": not found`:            false,
 	} {
 		f := &jobfault.Failure{Text: output}
-		if got := strings.Contains(addLoginAdvice(f, f, nil, ""), "--secret docker-config:FILE"); got != advice {
+		if got := strings.Contains(addLoginAdvice(f, f, nil, logins.JobFirst, ""), "--secret docker-config:FILE"); got != advice {
 			t.Errorf("%s: advice is %v", output, got)
 		}
 	}

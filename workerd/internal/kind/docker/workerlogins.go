@@ -11,8 +11,18 @@ import (
 
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
+
+// chooseLoginPrecedence says whose login a job's build pulls with, if both the job and the worker have one.
+func chooseLoginPrecedence(t executor.Task) logins.Precedence {
+	if t.IsFromGateway { // OCluster builds with the worker's logins, and uses the job's only to push.
+		return logins.WorkerFirst
+	}
+	return logins.JobFirst
+}
 
 // explainWithheldLogins says why a job's build cannot pull with the worker's logins; "" if it can.
 func (e *Executor) explainWithheldLogins(job *pb.DockerJob) string {

@@ -68,6 +68,19 @@ func testWorkerLogins(b *fixture) {
 		out.Reset()
 		if o, err := lending.executor.Run(b.Context(), task, &out); err != nil || !strings.HasPrefix(o.Message, "push "+job.Push) {
 			b.Errorf("it is not the push that has failed: %v, %v\n%s", o, err, &out)
+		} else if !strings.Contains(o.Message, "the job's login for "+b.registry.host) {
+			b.Errorf("the advice for the push is %q", o.Message)
+		}
+
+		// If the registry refuses the worker's login, the advice names that one.
+		refused := b.withWorkerLogins(task.Secrets[logins.Secret], false)
+		task = b.task(nil, job)
+		task.IsFromGateway = true
+		task.Spec.Pull = true
+		task.Secrets = map[string][]byte{logins.Secret: config}
+		out.Reset()
+		if o, err := refused.executor.Run(b.Context(), task, &out); err != nil || !strings.Contains(o.Message, "the worker's login for "+b.registry.host) {
+			b.Errorf("a pull with a refused login of the worker: %v, %v\n%s", o, err, &out)
 		}
 	}
 }
